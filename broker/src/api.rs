@@ -1,4 +1,4 @@
-//! From a frame to the slices of its answer: one row an API in [`table`], one file an API beside it.
+//! Request dispatch. [`table`] has one row per Kafka API, and each API has a handler module beside it.
 
 use std::{
     fmt::Display,
@@ -100,26 +100,27 @@ pub use table::{TABLE, names};
 
 use table::Row;
 
-/// A connection keeps so much of a `client.id`, which may have 32 KiB.
+/// Maximum number of characters of `client.id` that a connection keeps. A client can send up to 32 KiB.
 const KEPT_CLIENT_ID_CHARS: usize = 255;
 
-/// A request that is being answered: its sender, its API and its version.
+/// The context of a request that is being handled.
 #[derive(Clone)]
 pub struct Call {
-    /// The broker that answers.
+    /// The broker that handles the request.
     pub node: Arc<Node>,
-    /// The client or broker that asks.
+    /// The client or broker that sent the request.
     requester: Arc<Requester>,
-    /// Key, version, correlation id and client id.
+    /// The request header.
     pub head: RequestHead,
-    /// What the client may do.
+    /// The client's permissions when the request arrived.
     rights: Rights,
-    /// Memory of the decoded request and its response. A handler whose entries grow with the cluster's state reserves them as
-    /// it goes, and stops when that fails: its partial response is then replaced with a refusal.
+    /// Memory reserved for the decoded request and its response. If a response grows with the cluster's
+    /// state, its handler reserves memory entry by entry and stops when that fails. The partial response is
+    /// then replaced with an error.
     memory: Reservation,
 }
 
-/// Why a connection is closed instead of answered: the client could not read any answer.
+/// A failure that closes the connection, because it cannot be reported in a response.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The frame has no readable request header.
@@ -128,32 +129,33 @@ pub enum CallError {
     /// The body does not follow the schema of its API and version.
     #[error(transparent)]
     Body(#[from] DecodeError),
-    /// The answer could not be written in the version that was asked for: a fault of this broker.
+    /// The response cannot be encoded in the requested version. This is a bug in the broker.
     #[error(transparent)]
     Answer(#[from] EncodeError),
     /// The request does not fit the memory budget, and its API has no error code for that or the client should retry.
     #[error(transparent)]
     Memory(#[from] MemoryError),
-    /// No such API, or not in that version.
-    #[error("API {key} version {version} is not served here")]
+    /// The broker does not support the API, or not in this version.
+    #[error("API {key} version {version} is not supported")]
     Unsupported {
         /// API key.
         key: i16,
         /// Version of the request.
         version: i16,
     },
-    /// A client that wants no answer (acks=0) learns from its closed connection alone that something was refused.
-    #[error("a produce request with acks=0 was refused for {refused} partition(s)")]
+    /// A produce request with `acks=0` failed. It has no response, so closing the connection is the only way
+    /// to tell the client.
+    #[error("a produce request with acks=0 failed for {refused} partition(s)")]
     Unacknowledged {
         /// Number of partitions.
         refused: usize,
     },
 }
 
-/// An answer ready for the wire.
+/// An encoded response, or the reason to close the connection instead.
 pub type Answer = Result<ResponseFrame, CallError>;
 
-/// Answers one frame of any API but Produce.
+/// Handles a request of any API except Produce.
 pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> BoxFuture<'static, Answer> {
     let call = match Call::begin(&broker.node, requester, &mut frame) {
         Ok(call) => call,
@@ -170,10 +172,11 @@ pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> 
     }
 }
 
-/// Appends what a frame of Produce brings. `outcomes` is memory that an earlier one gave back.
+/// Appends the records of a Produce request. `outcomes` is a buffer from an earlier request, which is reused
+/// to avoid an allocation.
 ///
 /// # Errors
-/// The client could not read any answer.
+/// Fails if the connection must be closed, for example because the request is malformed.
 pub fn begin_produce(
     node: &Arc<Node>,
     requester: &Arc<Requester>,
@@ -193,7 +196,7 @@ pub fn begin_produce(
 }
 
 impl Call {
-    /// Reads the head of a frame, and leaves its body.
+    /// Parses the request header, and leaves the body in `frame`.
     fn begin(node: &Arc<Node>, requester: &Arc<Requester>, frame: &mut Bytes) -> Result<Call, CallError> {
         let head = RequestHead::parse(frame)?;
         node.metrics.requests.count(head.api_key);
@@ -215,24 +218,26 @@ impl Call {
         &self.requester.peer
     }
 
-    /// What the client may do by now: a request that waits may lose a right.
+    /// Returns the client's current permissions, which can change while a request waits.
     fn rights_now(&self) -> Rights {
         self.requester.rights(&self.node.authorizer)
     }
 
-    /// Whether the client may do something with a resource, which is refused otherwise.
+    /// Returns whether the client may perform `operation` on a resource. A denial is written to the audit
+    /// log.
     async fn may(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.learn(operation, kind, [name]).await;
         self.is_allowed(operation, kind, name)
     }
 
-    /// Whether the client may do something with the cluster. If not, another right may do.
+    /// Returns whether the client may perform `operation` on the cluster. A denial is not audited, because a
+    /// permission on the resource itself may still allow the request.
     async fn may_on_cluster(&self, operation: AclOperation) -> bool {
         self.learn(operation, AclResourceType::Cluster, [CLUSTER_NAME]).await;
         self.would_allow(operation, AclResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// Has [`Call::is_allowed`] know about these.
+    /// Fetches the Kubernetes RBAC decisions for these resources, so that [`Call::is_allowed`] need not wait.
     async fn learn<'a>(
         &self,
         operation: AclOperation,
@@ -242,13 +247,14 @@ impl Call {
         self.rights.learn(operation, kind, names).await;
     }
 
-    /// Whether the client may do something with a resource of which that was learnt; it is refused otherwise.
+    /// Like [`Call::authorize`], for a resource that was passed to [`Call::prefetch_permissions`].
     fn is_allowed(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.check_table(operation, kind);
         self.rights.allow(operation, kind, name)
     }
 
-    /// The same where nothing is refused: the client does not see a resource, or another right may do.
+    /// Like [`Call::is_allowed`], but does not audit a denial. Use it to filter a list, or when another
+    /// permission may allow the request.
     fn would_allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.check_table(operation, kind);
         self.rights.would_allow(operation, kind, name)
@@ -260,7 +266,7 @@ impl Call {
         debug_assert!(listed(), "the table lacks {operation:?} {kind:?} for API {}", self.head.api_key);
     }
 
-    /// Tells in the trail that the client has changed something.
+    /// Writes a change that the client made to the audit log.
     fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
         let (principal, address) = (self.peer().principal.load(), self.peer().remote);
         self.node.trail.changed(&principal, address, operation, object, change);
@@ -276,12 +282,13 @@ impl Call {
 
     fn unsupported(&self) -> CallError {
         let (key, version) = (self.head.api_key, self.head.api_version);
-        debug!(key, version, client = ?self.head.client_id, "request for an API or version that is not served");
+        debug!(key, version, client = self.head.client_id.as_deref(), "unsupported API or version");
         CallError::Unsupported { key, version }
     }
 }
 
-/// Requests whose answers are small, or lie in files from the version on that is given.
+/// APIs whose responses need little memory from the given version on, because they are small or are sent from
+/// files.
 const SMALL_ANSWERS: &[(ApiKey, i16)] = &[
     (ApiKey::Produce, 0),
     (ApiKey::Fetch, fetch::LEFT_IN_FILES),
@@ -308,12 +315,12 @@ const SMALL_ANSWERS: &[(ApiKey, i16)] = &[
 /// Length in bytes above which a request can have enough entries for a large response, whatever its API.
 const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
-/// Whether a frame is a Produce request, which has appended all that it brings when its answer is first waited for.
+/// Returns whether a frame is a Produce request. Its records are appended before its response is awaited.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }
 
-/// Whether the answer to a frame may take much memory.
+/// Returns whether the response to a frame may need a lot of memory.
 pub fn may_be_large(frame: &[u8]) -> bool {
     let Some([key @ .., _, _]) = frame.first_chunk::<4>() else { return false };
     let Some([_, _, version @ ..]) = frame.first_chunk::<4>() else { return false };
@@ -322,10 +329,10 @@ pub fn may_be_large(frame: &[u8]) -> bool {
         || !SMALL_ANSWERS.iter().any(|(small, from)| *small as i16 == key && version >= *from)
 }
 
-/// A client may wait this long at most, whatever it asks for: what waits holds memory.
+/// Upper limit for a request's timeout, because a waiting request holds memory.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
-/// The time that a client gives a request, within bounds.
+/// Converts a request's timeout to a duration of at most [`MAX_WAIT`].
 fn request_wait(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).min(MAX_WAIT)
 }

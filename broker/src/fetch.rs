@@ -1,10 +1,9 @@
-//! Fetches: what is asked for, remembered over requests in a session (KIP-227), and found by looking only at the
-//! partitions that changed.
+//! Fetch sessions (KIP-227), which let a request read only the partitions that changed.
 //!
-//! A [`Session`] is the list of partitions that a client fetches. A request without a session has one for itself.
-//! Each partition of it that may have news is in its queue: partitions get there when the client names them,
-//! when their [`milena_replicas::Mailbox`] is marked by an append, and stay there while there is more to read.
-//! So an idle partition costs a request nothing.
+//! A [`Session`] is the list of partitions that a client fetches. A request without a session gets a
+//! temporary one. The session queues the partitions that may have changed: those that the client names, those
+//! whose [`milena_replicas::Mailbox`] was marked by an append, and those with more to read. An idle partition
+//! therefore adds no cost to a request.
 
 mod cache;
 mod convert;

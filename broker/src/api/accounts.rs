@@ -1,17 +1,17 @@
-//! Counts the records that a request brings or takes, for its application and its zone.
+//! Traffic accounting: counts produced and fetched bytes per application and zone.
 
 use milena_node::metrics::{Crossing, Direction};
 use milena_replicas::Partition;
 
 use super::Call;
 
-/// Kafka's name of a user that has not logged in.
+/// Kafka's principal name for unauthenticated clients.
 const ANONYMOUS: &str = "ANONYMOUS";
-/// The application of a client with neither a login nor a client id.
+/// Application name for a client that is unauthenticated and has no client ID.
 const UNNAMED: &str = "(unnamed)";
 
 impl Call {
-    /// Counts what was appended to a replica.
+    /// Counts bytes that were appended to a replica.
     pub(super) fn count_produced(&self, replica: &Partition, bytes: u64) {
         self.node.metrics.bytes_in.inc_by(bytes);
         let geography = self.node.geography();
@@ -23,7 +23,7 @@ impl Call {
         self.count_for_application(&replica.topic, Direction::In, geography.crossing(zone), bytes);
     }
 
-    /// Counts what a consumer is given of a topic. `rack`: its `client.rack`, which may be empty.
+    /// Counts bytes that a consumer fetched. `rack` is its `client.rack`, which may be empty.
     pub(super) fn count_fetched(&self, topic: &str, rack: &str, bytes: usize) {
         let bytes = u64::try_from(bytes).unwrap_or(0);
         self.node.metrics.bytes_out.inc_by(bytes);

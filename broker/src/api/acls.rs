@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: the rules of KafkaUsers, one by one.
+//! DescribeAcls, CreateAcls and DeleteAcls. Each ACL is stored as a rule of a KafkaUser.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,19 +28,19 @@ use milena_node::auth::bindings::{
 
 use super::{Call, group_text::text, memory::ENTRY_BYTES};
 
-/// How long a change may take until this broker goes by it.
+/// Maximum time to wait for a stored change to take effect on this broker.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
 fn is_off(call: &Call) -> bool {
     call.node.view().image.users.authorization.is_none()
 }
 
-/// Every rule that there is.
+/// Returns all ACLs.
 fn all(users: &Users) -> impl Iterator<Item = Binding> + '_ {
     users.acls.rules().flat_map(|(user, rules)| bindings(user, rules))
 }
 
-/// Answers a client that asks which rules there are.
+/// Handles DescribeAcls.
 pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let answer = DescribeAclsResponse::default();
     if is_off(call) {
@@ -91,7 +91,7 @@ fn described(binding: Binding) -> AclDescription {
         .with_permission_type(number_of(&PERMISSIONS, &binding.permission))
 }
 
-/// Answers a client that adds some.
+/// Handles CreateAcls.
 pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsResponse {
     let wanted: Vec<Result<Binding, Refusal>> = match is_off(call) {
         true => request.creations.iter().map(|_| Err(no_authorizer())).collect(),
@@ -114,7 +114,7 @@ pub async fn create(call: &Call, request: CreateAclsRequest) -> CreateAclsRespon
     CreateAclsResponse::default().with_results(results.collect())
 }
 
-/// Answers a client that removes some.
+/// Handles DeleteAcls.
 pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsResponse {
     // A filter must also match the ACLs that were just created through another broker.
     let caught_up = call.node.catch_up(Scope::Users).await;
@@ -179,8 +179,8 @@ fn matching(binding: Binding) -> DeleteAclsMatchingAcl {
         .with_permission_type(number_of(&PERMISSIONS, &binding.permission))
 }
 
-/// Adds or removes rules, all of a user's at once, and waits until this broker goes by them. Answers of which users they
-/// could not be changed.
+/// Adds or removes ACLs, with one write per user, and waits until this broker enforces the result. Returns
+/// the errors by user.
 async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<String, Refusal> {
     let mut of_users = BTreeMap::<String, Vec<Binding>>::new();
     for binding in bindings {
@@ -218,7 +218,7 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
 }
 
 fn late() -> Refusal {
-    let message = format!("the change is stored, but not in force after {APPLIED_WITHIN:?}");
+    let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
@@ -226,7 +226,7 @@ fn no_authorizer() -> Refusal {
     Refusal::new(ResponseError::SecurityDisabled, "No Authorizer is configured.")
 }
 
-/// A filter as the protocol has it.
+/// An ACL filter with the protocol's numeric codes.
 struct Asked {
     kind: i8,
     name: Option<StrBytes>,
@@ -238,9 +238,9 @@ struct Asked {
 }
 
 impl Asked {
-    /// None where no rule can be meant.
+    /// Returns the parsed filter, or `None` if it cannot match any ACL.
     fn filter(self) -> Result<Option<Filter>, Refusal> {
-        /// None for any value.
+        /// Returns `None` for the code that matches any value.
         fn one<T>(number: i8, found: Option<T>, what: &str) -> Result<Option<T>, Refusal> {
             match found {
                 None if number != ANY => Err(invalid(format!("Unknown {what} {number} in the filter"))),

@@ -1,4 +1,5 @@
-//! AlterClientQuotas (KIP-546): a user's quotas go into the KafkaUser, others into the KafkaCluster.
+//! AlterClientQuotas (KIP-546). A user's quotas are stored in its KafkaUser, and all others in the
+//! KafkaCluster.
 
 use std::time::Duration;
 
@@ -21,10 +22,10 @@ use super::{
     group_text::text,
 };
 
-/// How long a change may take until this broker goes by it.
+/// Maximum time to wait for a stored change to take effect on this broker.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Answers one request.
+/// Handles AlterClientQuotas.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
@@ -66,7 +67,7 @@ async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Resul
         changes.iter().all(|(quota, value)| quota.of(&now) == *value).then_some(())
     });
     in_force.await.ok_or_else(|| {
-        let message = format!("the change is stored, but not in force after {APPLIED_WITHIN:?}");
+        let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
         Refusal::new(ResponseError::RequestTimedOut, message)
     })
 }
@@ -85,8 +86,8 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
             CLIENT_ID => entity.client.replace(whose),
             other => {
                 return invalid(format!(
-                    "Quotas are for users and client ids here, not for entity type {other}; max.connections.per.ip limits \
-                     the connections of an address"
+                    "Quotas are supported for users and client IDs, not for entity type {other}. To limit the connections \
+                     of an address, set max.connections.per.ip."
                 ));
             }
         };
@@ -113,7 +114,7 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
 }
 
 fn check(quota: Quota, value: f64) -> Result<(), Refusal> {
-    /// Beyond that a floating number stands for no single whole one.
+    /// 2^53. Above this, an `f64` cannot represent every integer.
     const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
     let wrong = match value {
         value if !value.is_finite() || value <= 0.0 => "must be greater than 0",

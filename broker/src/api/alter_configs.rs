@@ -1,4 +1,4 @@
-//! AlterConfigs, the old way: what is not named goes back to its default.
+//! AlterConfigs, the non-incremental API: config keys that the request omits are reset to their defaults.
 
 use kafka_protocol::{
     ResponseError,
@@ -13,7 +13,7 @@ use milena_mirror_io::Mirrors;
 
 use super::{Call, config_changes, config_changes::Subject};
 
-/// Answers one request.
+/// Handles AlterConfigs.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let jobs = request.resources.iter().map(|resource| async {
         let changed = config_changes::apply(

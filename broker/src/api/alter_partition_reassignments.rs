@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (KIP-455): partitions move to the brokers that are named, or back where they came from.
+//! AlterPartitionReassignments (KIP-455): starts or cancels reassignments.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,13 +17,13 @@ use milena_control::Refusal;
 use super::{Call, request_wait};
 use crate::reassign;
 
-/// Answers one request: each topic by itself, and in it each partition.
+/// Handles AlterPartitionReassignments. Each partition succeeds or fails independently.
 pub async fn handle(
     call: &Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let wait = request_wait(request.timeout_ms);
-    // Version 0 has no such field, and allows it.
+    // Version 0 lacks the field and always allows changing the replication factor.
     let may_change = call.head.api_version == 0 || request.allow_replication_factor_change;
     let jobs = request.topics.iter().map(|topic| one(call, topic, may_change, wait));
     AlterPartitionReassignmentsResponse::default()
@@ -61,7 +61,7 @@ async fn one(
     ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(answers.collect())
 }
 
-/// The brokers that are named; none: the partition is to stay where it was.
+/// Returns the target replicas, or `None` to cancel the reassignment.
 fn replicas(partition: &ReassignablePartition) -> Option<Vec<i32>> {
     partition.replicas.as_ref().map(|replicas| replicas.iter().map(|id| id.0).collect())
 }

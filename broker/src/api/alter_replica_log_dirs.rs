@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs: replicas move to other log directories of this broker (KIP-113).
+//! AlterReplicaLogDirs (KIP-113): moves replicas between the log directories of this broker.
 
 use std::{path::Path, sync::Arc};
 
@@ -17,7 +17,7 @@ use tracing::info;
 use super::Call;
 use crate::disks::Moves;
 
-/// Answers one request: moves are begun, and DescribeLogDirs shows how far they are.
+/// Starts the moves. DescribeLogDirs reports their progress.
 pub async fn handle(
     call: &Call,
     moves: &Arc<Moves>,
@@ -49,7 +49,7 @@ pub async fn handle(
     AlterReplicaLogDirsResponse::default().with_results(results)
 }
 
-/// The directory in service of that absolute path.
+/// Returns the online log directory with this absolute path.
 fn find_dir(call: &Call, path: &str) -> Result<Arc<LogDir>, ResponseError> {
     let same = |dir: &Path| std::path::absolute(dir).is_ok_and(|absolute| absolute == Path::new(path));
     if let Some(dir) = call.node.dirs.in_service().find(|dir| same(dir.path())) {
@@ -71,7 +71,8 @@ fn begin(
     let replica = match view.replica(topic, index) {
         Ok(replica) => replica,
         Err(error) if error.code == ResponseError::NotLeaderOrFollower => {
-            // It may come yet: tools that reassign partitions say first where their logs are to be.
+            // Remember the directory: reassignment tools set it before the replica is assigned to this
+            // broker.
             moves.wish(PartitionKey { topic_id: topic.id, partition: index }, to);
             return Err(ResponseError::ReplicaNotAvailable);
         }
@@ -79,7 +80,7 @@ fn begin(
     };
     let from = call.node.dirs.in_service().find(|dir| replica.lies_in(dir));
     let from = from.ok_or(ResponseError::KafkaStorageError)?;
-    info!(partition = %replica.name(), from = %from.path().display(), to = %to.path().display(), "asked to move");
+    info!(partition = %replica.name(), from = %from.path().display(), to = %to.path().display(), "moving the replica to another log directory");
     moves.request(&replica, from.clone(), to);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! AlterUserScramCredentials (KIP-554): users get passwords, which clients send salted and hashed, and lose them.
+//! AlterUserScramCredentials (KIP-554): sets and deletes SCRAM credentials. Clients send passwords salted and
+//! hashed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,13 +20,13 @@ use milena_crds::credentials::{ScramCredential, UserCredentials};
 
 use super::{Call, group_text::text};
 
-/// How long a change may take until this broker goes by it.
+/// Maximum time to wait for a stored change to take effect on this broker.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is to become of one user's password for a mechanism.
+/// A user's new credential for one mechanism, or `None` to delete it.
 type Change = (ScramMechanism, Option<ScramCredential>);
 
-/// Answers one request: each user alone.
+/// Handles AlterUserScramCredentials. Each user succeeds or fails independently.
 pub async fn handle(
     call: &Call,
     request: AlterUserScramCredentialsRequest,
@@ -78,7 +79,7 @@ async fn alter(call: &Call, user: &str, (mechanism, credential): Change) -> Resu
         (known.and_then(|known| mechanism.of_user(known)) == wanted.as_ref()).then_some(())
     });
     in_force.await.ok_or_else(|| {
-        let message = format!("the change is stored, but not in force after {APPLIED_WITHIN:?}");
+        let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
         Refusal::new(ResponseError::RequestTimedOut, message)
     })
 }

@@ -1,4 +1,4 @@
-//! ApiVersions: what is served, from the table (KIP-35, KIP-511).
+//! ApiVersions (KIP-35, KIP-511): lists the supported APIs from [`TABLE`], and the feature levels.
 
 use std::sync::LazyLock;
 
@@ -16,7 +16,7 @@ use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Answer, Call, Row, TABLE};
 
-/// Without and with the versions that are unstable.
+/// The supported APIs, without and with unstable versions.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
     [false, true].map(|with_unstable| {
         let served = |row: &Row| {
@@ -32,13 +32,14 @@ fn served(call: &Call) -> &'static [ApiVersion] {
     if call.node.config().unstable_api_versions { all } else { stable }
 }
 
-/// From this version on a feature may begin at level 0: Java clients before Kafka 4.0 fail at such an answer.
+/// First version in which a feature's minimum level may be 0. Java clients before Kafka 4.0 fail on such a
+/// response.
 const KNOWS_LEVEL_0: i16 = 4;
 
-/// What a client sends that does not know which broker it connects to.
+/// Node ID that a client sends if it does not know which broker it is connecting to.
 const NO_NODE: i32 = -1;
 
-/// Answers one request.
+/// Handles ApiVersions.
 pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     if call.head.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
@@ -73,7 +74,8 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_min_version_level(level)
             .with_max_version_level(level)
     });
-    // Clients go by the answer with the highest epoch: it rises with the levels, and no setting lowers it.
+    // Clients use the response with the highest epoch. The sum rises with the levels, and no config lowers
+    // it.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())
@@ -82,7 +84,8 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         .with_finalized_features_epoch(epoch)
 }
 
-/// Whether the client meant another cluster or another broker, whose address this one has now (KIP-1242).
+/// Returns whether the client meant to reach another cluster or broker that used to have this address
+/// (KIP-1242).
 fn is_misrouted(call: &Call, request: &ApiVersionsRequest) -> bool {
     request.cluster_id.as_ref().is_some_and(|meant| {
         request.node_id != call.node.id || meant.as_str() != &*call.node.view().image.cluster_id
@@ -93,7 +96,8 @@ fn name_of(feature: &str) -> StrBytes {
     StrBytes::from_string(feature.to_owned())
 }
 
-/// A version of ApiVersions that is not known is answered in version 0, so that the client can try again.
+/// Responds to an unknown version of ApiVersions in version 0, so that the client can retry with a supported
+/// one.
 pub fn unsupported(call: &Call) -> Answer {
     let known = served(call).iter().filter(|row| row.api_key == call.head.api_key).cloned().collect();
     let response = ApiVersionsResponse::default()
@@ -102,7 +106,8 @@ pub fn unsupported(call: &Call) -> Answer {
     Ok(response_frame::<ApiVersionsRequest>(0, call.head.correlation_id, &response)?)
 }
 
-/// Letters, digits, and `-` and `.` between them (KIP-511).
+/// Returns whether `text` is a valid software name or version: alphanumeric, with `-` and `.` only inside
+/// (KIP-511).
 fn is_software(text: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric();
     text.starts_with(word) && text.ends_with(word) && text.chars().all(|c| word(c) || c == '-' || c == '.')

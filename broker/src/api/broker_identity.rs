@@ -1,5 +1,6 @@
-//! Settings of Kafka's that say which broker this is, and where. Here they come from the command line, the operator or the
-//! node, and cannot be set; tools look for them among a broker's settings.
+//! Read-only broker configs that identify the broker, such as `node.id`. Their values come from the command
+//! line, the operator or the Kubernetes node. They are reported because tools look for them in
+//! DescribeConfigs.
 
 use kafka_protocol::{
     messages::describe_configs_response::DescribeConfigsResourceResult, protocol::StrBytes,
@@ -11,12 +12,12 @@ use super::{
     endpoint,
 };
 
-/// Types of values, as clients know them.
+/// Kafka's codes for config types.
 const STRING: i8 = 2;
 const INT: i8 = 3;
 const LIST: i8 = 7;
 
-/// This broker's number, rack, directories and address, the last one as this client is told it.
+/// Returns this broker's ID, rack and log directories, and the address that is advertised to this client.
 pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let view = call.node.view();
     let id = call.node.id;
@@ -30,11 +31,11 @@ pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let dirs = all.collect::<Vec<String>>().join(",");
     let rack = me.and_then(|me| me.rack).map(|rack| rack.to_string());
     vec![
-        row("advertised.listeners", LIST, address, "Where clients find this broker."),
-        row("broker.id", INT, Some(id.to_string()), "The broker's number."),
-        row("broker.rack", STRING, rack, "The broker's rack: in Kubernetes the zone of its node."),
+        row("advertised.listeners", LIST, address, "The address that clients use to connect to this broker."),
+        row("broker.id", INT, Some(id.to_string()), "The broker's ID."),
+        row("broker.rack", STRING, rack, "The broker's rack. In Kubernetes, this is the zone of its node."),
         row("log.dirs", LIST, Some(dirs), "The log directories."),
-        row("node.id", INT, Some(id.to_string()), "The broker's number."),
+        row("node.id", INT, Some(id.to_string()), "The broker's ID."),
     ]
 }
 

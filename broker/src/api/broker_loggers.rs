@@ -1,5 +1,5 @@
-//! Log levels as the settings of a broker's loggers (KIP-412). They hold until the process ends. A logger is a module, with dots
-//! in its path: `kafka-configs.sh` takes no colons.
+//! Dynamic log levels (KIP-412), which last until the process exits. A logger's name is a module path with
+//! dots, because `kafka-configs.sh` does not accept colons.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ const ROOT_LOGGER: &str = "root";
 /// Kafka's DYNAMIC_BROKER_LOGGER_CONFIG.
 const LOGGER_SOURCE: i8 = 6;
 
-/// The modules that are listed, which are all that `kafka-configs.sh` lets through. Other clients may name those within them.
+/// The loggers that DescribeConfigs lists. `kafka-configs.sh` accepts only these; other clients can also name
+/// their submodules.
 const LOGGERS: &[&str] = &[
     "kube_client",
     "kube_runtime",
@@ -35,7 +36,7 @@ const LOGGERS: &[&str] = &[
     "rustls",
 ];
 
-/// Levels by Kafka's names.
+/// Kafka's names for log levels.
 const LEVEL_NAMES: [(&str, LevelFilter); 7] = [
     ("TRACE", LevelFilter::TRACE),
     ("DEBUG", LevelFilter::DEBUG),
@@ -46,7 +47,7 @@ const LEVEL_NAMES: [(&str, LevelFilter); 7] = [
     ("OFF", LevelFilter::OFF),
 ];
 
-/// Every logger with its level.
+/// Returns every logger with its level.
 pub fn describe() -> Vec<DescribeConfigsResourceResult> {
     let in_force = levels::in_force();
     let named = in_force.keys().map(String::as_str).filter(|module| is_known(module));
@@ -62,10 +63,11 @@ pub fn describe() -> Vec<DescribeConfigsResourceResult> {
     described.collect()
 }
 
-/// Sets levels, all or none. A logger without one goes back to what `--log` says.
+/// Sets all of the levels, or none if one is invalid. A logger without a value returns to its level from
+/// `--log`.
 ///
 /// # Errors
-/// INVALID_CONFIG for a logger or a level that there is not.
+/// INVALID_CONFIG for an unknown logger or level.
 pub fn alter(changes: &ConfigChanges, validate_only: bool) -> Result<(), Refusal> {
     let mut checked = Vec::new();
     for (logger, level) in changes {
@@ -84,7 +86,7 @@ pub fn alter(changes: &ConfigChanges, validate_only: bool) -> Result<(), Refusal
     Ok(())
 }
 
-/// The trail is not among them: no client switches it off.
+/// The audit log is deliberately not a known logger, so that no client can turn it off.
 fn is_known(module: &str) -> bool {
     module.split("::").next().is_some_and(|outermost| LOGGERS.contains(&outermost))
 }
@@ -95,7 +97,7 @@ fn module_of(logger: &str) -> Result<String, Refusal> {
         module if is_known(&module) => Ok(module),
         _ => {
             let known = LOGGERS.join(", ").replace("::", ".");
-            let message = format!("Logger {logger} does not exist! There are: {ROOT_LOGGER}, {known}.");
+            let message = format!("Logger {logger} does not exist! Known loggers: {ROOT_LOGGER}, {known}.");
             Err(Refusal::new(ResponseError::InvalidConfig, message))
         }
     }
@@ -105,6 +107,6 @@ fn level_named(name: &str) -> Result<LevelFilter, Refusal> {
     let found = LEVEL_NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.trim()));
     found.map(|(_, level)| *level).ok_or_else(|| {
         let known = LEVEL_NAMES.map(|(name, _)| name).join(", ");
-        Refusal::new(ResponseError::InvalidConfig, format!("'{name}' is no log level. There are: {known}."))
+        Refusal::new(ResponseError::InvalidConfig, format!("'{name}' is not a log level. Use one of: {known}."))
     })
 }

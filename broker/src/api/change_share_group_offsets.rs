@@ -1,4 +1,5 @@
-//! AlterShareGroupOffsets and DeleteShareGroupOffsets: a share group without members begins anew, or forgets topics.
+//! AlterShareGroupOffsets and DeleteShareGroupOffsets: reset or delete the offsets of a share group that has
+//! no members.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ use super::{
     share_groups::{admit, explain},
 };
 
-/// Answers AlterShareGroupOffsets.
+/// Handles AlterShareGroupOffsets.
 pub async fn alter(
     call: &Call,
     coordinators: &Coordinators,
@@ -43,7 +44,7 @@ pub async fn alter(
     }
 }
 
-/// Answers DeleteShareGroupOffsets.
+/// Handles DeleteShareGroupOffsets.
 pub async fn delete(
     call: &Call,
     coordinators: &Coordinators,
@@ -110,7 +111,7 @@ fn check_partition(topic: Result<Topic, Error>, asked: &AskedPartition) -> Resul
     }
     if asked.start_offset < -1 {
         let message =
-            format!("{} is no offset; -1 leaves it to share.auto.offset.reset.", asked.start_offset);
+            format!("{} is not a valid offset. Use -1 to apply share.auto.offset.reset.", asked.start_offset);
         return Err(Refusal { error: Error::InvalidRequest, message });
     }
     Ok(())
@@ -149,7 +150,7 @@ async fn delete_offsets(
     Ok(topics)
 }
 
-/// A topic that the client may read.
+/// Looks up a topic, and checks that the client may read it.
 async fn find_topic(call: &Call, name: &str) -> Result<Topic, Error> {
     if !call.may(AclOperation::Read, AclResourceType::Topic, name).await {
         return Err(Error::TopicAuthorizationFailed);

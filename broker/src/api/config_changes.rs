@@ -1,4 +1,5 @@
-//! Changes of settings, however a client words them: checked whole, then made whole.
+//! Config changes for AlterConfigs and IncrementalAlterConfigs. A resource's changes are validated and
+//! applied together.
 
 use std::time::Duration;
 
@@ -19,18 +20,19 @@ use super::{
     describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
 };
 
-/// How long a change may take until this broker goes by it.
+/// Maximum time to wait for a stored change to take effect on this broker.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is to be changed, as it is.
+/// The current config of the resource that is being changed.
 pub struct Subject<'a> {
-    /// What is set there.
+    /// The keys that are set on the resource.
     pub set: &'a Config,
-    /// The setting of a name, if there is one.
+    /// Looks up the definition of a config key.
     pub find: fn(&str) -> Option<&'static Setting>,
 }
 
-/// Makes the changes that `changes` derives from the settings of a topic, of brokers or of a group as they are.
+/// Changes the config of a topic, broker, group or logger. `changes` computes the changes from the current
+/// config.
 pub async fn apply(
     call: &Call,
     mirrors: &Mirrors,
@@ -74,7 +76,7 @@ pub async fn apply(
             Ok(())
         }
         other => refused(format!(
-            "Settings of resource type {other} are not kept here: topics (2), brokers (4) and groups (32) are."
+            "Resource type {other} has no configs. Supported types: topics (2), brokers (4) and groups (32)."
         )),
     }
 }
@@ -114,7 +116,8 @@ async fn apply_to_topic(
     shown.await.ok_or_else(late)
 }
 
-/// `name`: this broker's id; all brokers where it is empty.
+/// Changes the dynamic config of this broker if `name` is its ID, or the default for all brokers if `name` is
+/// empty.
 pub async fn apply_to_brokers(
     call: &Call,
     name: &str,
@@ -153,7 +156,7 @@ pub async fn apply_to_brokers(
     in_force.await.ok_or_else(late)
 }
 
-/// `name`: the group's id; there need not be such a group.
+/// Changes the config of the group `name`, which does not have to exist.
 async fn apply_to_group(
     call: &Call,
     name: &str,
@@ -173,7 +176,7 @@ async fn apply_to_group(
     if validate_only || is_made(&changes, &set) {
         return Ok(());
     }
-    // What is taken out needs no room.
+    // Removing keys cannot exceed the size limit.
     if changes.values().any(Option::is_some) {
         groups.insert(name.to_owned(), after);
         settings::check_groups_fit(&groups).map_err(refused)?;
@@ -193,8 +196,8 @@ async fn apply_to_group(
     in_force.await.ok_or_else(late)
 }
 
-/// Taking out what is not set changes nothing, whether there is such a setting or not: tools that copy topics from other
-/// clusters do so with each that has its default there.
+/// Drops deletions of keys that are not set, even unknown keys. Tools that copy topics from another cluster
+/// delete every key that has its default value there.
 fn forget_what_is_not_set(set: &Config, changes: &mut ConfigChanges) {
     changes.retain(|name, value| value.is_some() || set.contains_key(name));
 }
@@ -203,13 +206,13 @@ fn is_made(changes: &ConfigChanges, now: &Config) -> bool {
     changes.iter().all(|(name, value)| now.get(name).map(|now| now.as_str()) == value.as_deref())
 }
 
-/// INVALID_CONFIG with the table's message.
+/// Converts a validation error to INVALID_CONFIG.
 fn invalid(error: SettingError) -> Refusal {
     Refusal::new(ResponseError::InvalidConfig, error.to_string())
 }
 
 fn late() -> Refusal {
-    let message = format!("the change is stored, but not in force after {APPLIED_WITHIN:?}");
+    let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 

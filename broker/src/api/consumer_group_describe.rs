@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: state and members of groups of the consumer protocol (KIP-848).
+//! ConsumerGroupDescribe (KIP-848): the state and members of groups that use the consumer protocol.
 
 use std::collections::BTreeSet;
 
@@ -26,11 +26,11 @@ use super::{
     operations,
 };
 
-/// What members of either protocol are called from version 1 on (KIP-1099).
+/// Member types, reported from version 1 on (KIP-1099).
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
-/// Answers one request.
+/// Handles ConsumerGroupDescribe.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -55,7 +55,7 @@ fn encoded_len(group: &DescribedGroup, version: i16) -> usize {
     group.compute_size(version).unwrap_or_default()
 }
 
-/// A group whose members have topics that the client may not see is not shown.
+/// Replaces the group with an error if its members are assigned a topic that the client may not describe.
 async fn hide(call: &Call, group: DescribedGroup) -> DescribedGroup {
     let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
@@ -95,7 +95,7 @@ async fn describe(
         .await;
     match found {
         Ok(Ok(group)) => described(&call.node.view().image, group),
-        // Tools ask by DescribeGroups then, and show this where there is no such group either.
+        // Tools then try DescribeGroups, and show this message if that finds no group either.
         Ok(Err(is_other)) => {
             let what = if is_other { "is not a consumer group" } else { "not found" };
             let message = format!("Group {} {what}.", group_id.as_str());
@@ -139,7 +139,7 @@ fn indexes(held: HeldPartitions) -> impl Iterator<Item = (Uuid, BTreeSet<i32>)> 
 }
 
 fn assignment(image: &ClusterImage, topics: impl Iterator<Item = (Uuid, BTreeSet<i32>)>) -> Assignment {
-    // A topic that is gone has no name any more.
+    // Deleted topics are omitted, because their names are no longer known.
     let topic = |(topic_id, partitions): (Uuid, BTreeSet<i32>)| {
         let name = image.topic_by_id(topic_id)?.name.to_string();
         let topic = TopicPartitions::default().with_topic_id(topic_id);

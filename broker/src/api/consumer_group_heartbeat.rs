@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: a member of the consumer protocol joins, goes on, or leaves, and hears what it may consume
-//! (KIP-848).
+//! ConsumerGroupHeartbeat (KIP-848): a member joins, stays in or leaves its group, and receives its
+//! assignment.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,12 +23,12 @@ use super::{
     group_text::{client_host, owned, text},
 };
 
-/// From this version on members choose their ids themselves.
+/// First version in which members generate their own IDs.
 const BRINGS_MEMBER_ID: i16 = 1;
-/// A client that says no rebalance timeout, for it has not changed.
+/// Rebalance timeout that a client sends if the timeout has not changed.
 const SAME_TIMEOUT: i32 = -1;
 
-/// Answers one request.
+/// Handles ConsumerGroupHeartbeat.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -54,7 +54,7 @@ pub async fn handle(
 async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
     if call.node.view().image.features().level("group.version") == 0 {
         let message =
-            "not every broker of this cluster has the consumer protocol yet: set group.protocol=classic";
+            "not all brokers of this cluster support the consumer protocol yet; set group.protocol=classic";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     check_rights(call, request).await?;
@@ -64,7 +64,7 @@ async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<H
 async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
-    // It is heard even while nothing can be written: sessions go on.
+    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.consumer_heartbeat(request, token, now_ms, effects);

@@ -1,4 +1,4 @@
-//! CreatePartitions: raises a topic's number of partitions.
+//! CreatePartitions: increases a topic's partition count.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use milena_node::{assignments, auth::rights::unauthorized, topics, trail::is_mad
 
 use super::{Call, create_topics::ids, request_wait};
 
-/// Answers one request.
+/// Handles CreatePartitions.
 pub async fn handle(
     call: &Call,
     mirrors: &Mirrors,

@@ -1,4 +1,4 @@
-//! CreateTopics: each topic is made whole or not at all, and answered once it has leaders.
+//! CreateTopics. Each topic is created atomically, and the response waits until its partitions have leaders.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -34,7 +34,7 @@ use super::{Call, describe_configs, request_wait};
 /// Estimated bytes per topic config in a response, before and after encoding.
 const CONFIG_BYTES: usize = 192;
 
-/// Answers one request.
+/// Handles CreateTopics.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let mut times: HashMap<&str, usize> = HashMap::new();
@@ -90,7 +90,8 @@ async fn one(
     }
 }
 
-/// Makes one topic, if the client may.
+/// Authorizes, validates and creates one topic. Also returns the created topic, unless `validate_only` is
+/// set.
 pub async fn create(
     call: &Call,
     mirrors: &Mirrors,
@@ -129,7 +130,7 @@ pub async fn create(
     Ok((checked, Some(made?)))
 }
 
-/// Has a mirror's source make the topic, which judges the request by its own rules.
+/// Proxies the creation to a mirror's source cluster, which validates the request by its own rules.
 async fn pass_on(
     call: &Call,
     passage: &TopicPassage,
@@ -150,8 +151,8 @@ async fn pass_on(
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
-/// Checks the way back of a deleted topic. Its records can be read under its new name, and another topic is deleted where it takes
-/// the place of one.
+/// Authorizes and validates restoring a soft-deleted topic. A new name needs Read on the old one, because it
+/// exposes the records. Replacing an existing topic needs Delete.
 async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;
@@ -161,7 +162,7 @@ async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic,
     }
     if former != name && !call.may(AclOperation::Read, kind, &former).await {
         let message =
-            format!("To bring topic '{former}' back under another name takes the right to read it.");
+            format!("Restoring topic '{former}' under another name requires Read permission on it.");
         return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
     }
     let delete = AclOperation::Delete;
@@ -172,7 +173,7 @@ async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic,
     wanted.check(&call.node, name)
 }
 
-/// How many replicas each partition has, or would have.
+/// Returns the topic's replication factor, or the one it would get if the request only validates.
 fn replicas(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> i16 {
     let has = made.and_then(|made| made.partition(0)).map(|state| state.target().len());
     let has = has.and_then(|has| i16::try_from(has).ok());
@@ -184,7 +185,7 @@ fn asked(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
     let mut config = Config::new();
     for setting in &topic.configs {
         let Some(value) = &setting.value else {
-            let message = format!("Setting '{}' of topic '{}' has no value.", &*setting.name, &*topic.name);
+            let message = format!("Config '{}' of topic '{}' has no value.", &*setting.name, &*topic.name);
             return Err(Refusal::new(ResponseError::InvalidConfig, message));
         };
         config.insert(setting.name.to_string(), ConfigValue::from(&**value));
@@ -198,7 +199,7 @@ fn asked(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
     })
 }
 
-/// Ids of brokers as numbers.
+/// Converts broker IDs to integers.
 pub fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|id| id.0).collect()
 }

@@ -1,4 +1,4 @@
-//! DeleteGroups: empty groups go, with their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
@@ -10,7 +10,7 @@ use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{Call, group_text::code};
 
-/// Answers one request.
+/// Handles DeleteGroups.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -34,7 +34,7 @@ async fn delete(
     if !call.may(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
-    // Share groups follow no mirror.
+    // Requests for share groups are never proxied to a mirror's source.
     let kind = coordinators.groups.with(group_id, |coordinator, _, _| coordinator.kind_of(group_id)).await;
     let is_share = kind == Ok(Some("share"));
     let is_deleted_at_source =
@@ -42,7 +42,7 @@ async fn delete(
     let deleted = coordinators
         .groups
         .ask(group_id, |coordinator, token, now_ms, effects| {
-            // A share group looks up topics whose states it has to delete.
+            // A share group needs the topic metadata to delete its share partition state.
             if is_share {
                 show_topics(coordinator, &call.node);
             }

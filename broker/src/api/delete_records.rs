@@ -1,5 +1,5 @@
-//! DeleteRecords: raises log start offsets (KIP-107). It is answered once no replica that is up has what was deleted: the
-//! next leader does not bring it back.
+//! DeleteRecords (KIP-107): raises log start offsets. The response waits until all live replicas have deleted
+//! the records, so that they do not reappear after a leader change.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{Call, request_wait};
 
-/// How often it is looked whether the other replicas have followed.
+/// Interval between checks of the followers' log start offsets.
 const LOOKS: Duration = Duration::from_millis(2);
 
-/// Answers one request.
+/// Handles DeleteRecords.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
@@ -64,7 +64,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
     loop {
-        // A broker that is down is not waited for.
+        // Do not wait for brokers that are down.
         let view = call.node.view();
         let is_up = |id| view.image.live_broker(id).is_some();
         waits.retain(|(_, replica, start)| replica.low_watermark(is_up) < *start);
@@ -97,10 +97,10 @@ async fn delete(
     let view = call.node.view();
     let refuse = |code, message: &'static str| Err(PartitionError::new(index, code, message));
     let Some(topic) = view.image.topic(topic) else {
-        return refuse(ResponseError::UnknownTopicOrPartition, "no such topic here");
+        return refuse(ResponseError::UnknownTopicOrPartition, "the topic does not exist");
     };
     if topic.is_internal() {
-        return refuse(ResponseError::InvalidTopicException, "records of this topic are the brokers' own");
+        return refuse(ResponseError::InvalidTopicException, "records of an internal topic cannot be deleted");
     }
     let replica = view.replica(topic, index)?;
     if !replica.config().deletes_records() {

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
 
-/// Answers one request.
+/// Handles DeleteTopics.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
@@ -33,14 +33,14 @@ async fn one(
     id: Uuid,
     wait: Duration,
 ) -> DeletableTopicResult {
-    // An empty name beside an id is none.
+    // If the request has an ID, an empty name counts as absent.
     let name = name.filter(|name| id.is_nil() || !name.is_empty());
     let answer = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
     if name.is_some() && !id.is_nil() {
         let message = "You may not specify both topic name and topic id.";
         return refused(answer, Refusal::new(ResponseError::InvalidRequest, message));
     }
-    // Also if the topic is known: its name may belong to a newer topic by now.
+    // Catch up even if the topic is known, because its name may belong to a newer topic by now.
     if let Err(refusal) = call.node.catch_up(Scope::Topics).await {
         return refused(answer, refusal);
     }
@@ -62,7 +62,7 @@ async fn one(
             Some(name) => {
                 (ResponseError::UnknownTopicOrPartition, format!("There is no topic '{}'.", &**name))
             }
-            None => (ResponseError::UnknownTopicId, format!("There is no topic of id {id}.")),
+            None => (ResponseError::UnknownTopicId, format!("There is no topic with ID {id}.")),
         };
         return refused(answer, Refusal::new(code, message));
     };
@@ -72,7 +72,7 @@ async fn one(
     }
     let answer = answer.with_topic_id(topic.id);
     if !call.node.config().delete_topics {
-        let message = "Topics cannot be deleted here: delete.topic.enable is false.";
+        let message = "Topic deletion is disabled: delete.topic.enable is false.";
         return refused(answer, Refusal::new(ResponseError::TopicDeletionDisabled, message));
     }
     if let Err(refusal) = call.pay_for_partitions(topic.partition_count()) {
@@ -92,7 +92,7 @@ async fn one(
     }
 }
 
-/// Whether the client may know of a topic, and whether it may delete it.
+/// Returns whether the client may describe the topic, and whether it may delete it.
 async fn rights(call: &Call, topic: &str) -> (bool, bool) {
     if call.may_on_cluster(AclOperation::Delete).await {
         return (true, true);

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (KIP-546): quotas of users and of client ids.
+//! DescribeClientQuotas (KIP-546): quotas of users and client IDs.
 
 use kafka_protocol::{
     ResponseError,
@@ -16,19 +16,19 @@ use milena_control::{
 
 use super::{Call, group_text::text};
 
-/// What quotas are for, in Kafka's words.
+/// Entity type of user quotas.
 pub const USER: &str = "user";
-/// The same.
+/// Entity type of client ID quotas.
 pub const CLIENT_ID: &str = "client-id";
-/// Addresses of clients have none here.
+/// Entity type of IP quotas, which Milena does not have.
 const IP: &str = "ip";
 
-/// How an entity is compared with what is asked for.
+/// Match types of a filter component.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// Which entities are asked for: of each type that is named, one or all.
+/// A quota filter. For each entity type, `None` means unspecified and `Some(None)` matches any name.
 #[derive(Default)]
 struct Wanted {
     user: Option<Option<Whose>>,
@@ -36,7 +36,7 @@ struct Wanted {
     ip: bool,
 }
 
-/// Answers one request.
+/// Handles DescribeClientQuotas.
 pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
     let wanted = match wanted(&request.components) {
         Ok(wanted) => wanted,
@@ -80,7 +80,7 @@ fn wanted(components: &[ComponentData]) -> Result<Wanted, Refusal> {
             (DEFAULT, None) => Some(Whose::Others),
             (SPECIFIED, None) => None,
             (EXACT | DEFAULT | SPECIFIED, _) => {
-                return invalid(format!("The match of entity type {kind} does not go with its match type"));
+                return invalid(format!("The name given for entity type {kind} is not valid for its match type"));
             }
             (other, _) => return invalid(format!("Unknown match type {other}")),
         };
@@ -102,7 +102,8 @@ fn wanted(components: &[ComponentData]) -> Result<Wanted, Refusal> {
 }
 
 impl Wanted {
-    /// `strict`: types that are not named are not wanted.
+    /// Returns whether the filter matches `entity`. If `strict`, the entity must not have types that the
+    /// filter omits.
     fn fits(&self, entity: &QuotaEntity, strict: bool) -> bool {
         let one = |wanted: &Option<Option<Whose>>, is: &Option<Whose>| match (wanted, is) {
             (None, is) => !strict || is.is_none(),

@@ -1,4 +1,5 @@
-//! DescribeConfigs: every setting with its value, where the value comes from, and what it means.
+//! DescribeConfigs: each config key with its value, source and documentation. The submodules serve the
+//! virtual configs, which return JSON.
 
 mod connections;
 mod deleted_topics;
@@ -38,22 +39,23 @@ use milena_share_io::Queues;
 
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};
 
-/// Resource types (KIP-133).
+/// Resource type of topics (KIP-133).
 pub const TOPIC: i8 = 2;
-/// A broker, or all brokers where the name is empty.
+/// Resource type of a broker. An empty name means the defaults for all brokers.
 pub const BROKER: i8 = 4;
-/// What a broker logs.
+/// Resource type of a broker's log levels.
 pub const BROKER_LOGGER: i8 = 8;
-/// What clients are asked to tell of themselves.
+/// Resource type of client metrics subscriptions.
 pub const CLIENT_METRICS: i8 = 16;
-/// A group.
+/// Resource type of groups.
 pub const GROUP: i8 = 32;
 
-/// Sources of a value, as clients know them.
+/// Kafka's STATIC_BROKER_CONFIG source.
 pub const START_SOURCE: i8 = 4;
+/// Kafka's DEFAULT_CONFIG source.
 pub const DEFAULT_SOURCE: i8 = 5;
 
-/// Answers one request.
+/// Handles DescribeConfigs.
 pub async fn handle(
     call: &Call,
     queues: &Queues,
@@ -93,7 +95,7 @@ pub async fn handle(
             Ok(configs) => {
                 let trim = |config| trimmed(config, request.include_synonyms, request.include_documentation);
                 let mut configs: Vec<_> = configs.into_iter().map(trim).collect();
-                // Before the filter, because the list keeps its capacity.
+                // Reserve before filtering, because the vector keeps its capacity.
                 if !call.memory.grow(configs.iter().map(memory_bytes).sum()) {
                     break;
                 }
@@ -108,10 +110,10 @@ pub async fn handle(
     DescribeConfigsResponse::default().with_results(results)
 }
 
-/// Whether the client may see or change settings of a resource of that type.
+/// Checks that the client may describe or alter the config of a resource.
 ///
 /// # Errors
-/// Kafka's refusal.
+/// The authorization error for that resource type.
 pub async fn check_rights(
     call: &Call,
     operation: AclOperation,
@@ -193,22 +195,23 @@ fn describe(
         CLIENT_METRICS => Ok(Vec::new()),
         GROUP => Ok(group_settings(&call.node.config(), name)),
         other => {
-            let message = format!("There are no settings of resource type {other}.");
+            let message = format!("Resource type {other} has no configs.");
             Err(Refusal::new(ResponseError::InvalidRequest, message))
         }
     }
 }
 
-/// A broker answers for itself, and for the cluster's defaults (an empty name).
+/// Checks that `name` is this broker's ID, or empty for the cluster-wide defaults.
 pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
     if name.is_empty() || name.parse() == Ok(call.node.id) {
         return Ok(());
     }
-    let message = format!("Broker {} answers for itself, not for broker '{name}'.", call.node.id);
+    let message = format!("This is broker {}. Send the request to broker '{name}' itself.", call.node.id);
     Err(Refusal::new(ResponseError::InvalidRequest, message))
 }
 
-/// Every topic setting that Kafka has or the topic sets, for a topic with these settings of its own and partitions in these states.
+/// Describes the config of a topic with the overrides `own`. Milena's own keys are listed only if they are
+/// set.
 pub fn topic_settings(
     broker: &BrokerConfig,
     own: &Config,
@@ -233,7 +236,7 @@ pub fn topic_settings(
         .collect()
 }
 
-/// Every group setting, for a group that need not be there.
+/// Describes the config of a group, which does not have to exist.
 fn group_settings(broker: &BrokerConfig, group: &str) -> Vec<DescribeConfigsResourceResult> {
     let (layers, nothing) = (broker.layers.sorted(), Config::new());
     let own = Layer { source: Source::Group, config: broker.layers.groups.get(group).unwrap_or(&nothing) };
@@ -249,7 +252,7 @@ fn group_settings(broker: &BrokerConfig, group: &str) -> Vec<DescribeConfigsReso
     GROUP_SETTINGS.iter().filter_map(described).collect()
 }
 
-/// These, with the defaults that this cluster has.
+/// Replaces the built-in defaults in `synonyms` with this cluster's defaults.
 fn with_defaults<'a>(mut synonyms: Vec<Effective<'a>>, values: &'a Values) -> Vec<Effective<'a>> {
     for synonym in synonyms.iter_mut().filter(|synonym| synonym.source == Source::Default) {
         if let Some(usual) = values.usual(synonym.name) {
@@ -259,7 +262,7 @@ fn with_defaults<'a>(mut synonyms: Vec<Effective<'a>>, values: &'a Values) -> Ve
     synonyms
 }
 
-/// What is set for all brokers while they run, and nothing else.
+/// Describes the dynamic cluster-wide defaults that are set.
 fn settings_of_all(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     let [_, all, _] = layers.sorted();
     let set = BROKER_SETTINGS.iter().filter_map(|setting| Some((setting, all.config.get(setting.name)?)));
@@ -274,7 +277,7 @@ fn settings_of_all(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     .collect()
 }
 
-/// Every setting of this broker.
+/// Describes all config keys of this broker.
 fn settings_of_one(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
     let sorted = layers.sorted();
     BROKER_SETTINGS
@@ -287,7 +290,7 @@ fn settings_of_one(layers: &Layers) -> Vec<DescribeConfigsResourceResult> {
         .collect()
 }
 
-/// What can only be told. A setting is its own synonym; one without a value has none.
+/// Marks an entry as read-only. As in Kafka, an entry with a value lists itself as its only synonym.
 pub fn read_only(described: DescribeConfigsResourceResult) -> DescribeConfigsResourceResult {
     let own = described.value.clone().map(|value| {
         DescribeConfigsSynonym::default()
@@ -298,7 +301,7 @@ pub fn read_only(described: DescribeConfigsResourceResult) -> DescribeConfigsRes
     described.with_read_only(true).with_synonyms(own.into_iter().collect())
 }
 
-/// `synonyms`: all that the value could be, the one that counts first.
+/// Builds a config entry. `synonyms` are its candidate values in order of precedence.
 fn result(
     setting: &Setting,
     value: Option<&str>,

@@ -22,10 +22,10 @@ use super::{
     operations,
 };
 
-/// From this version on a group that does not exist is an error (KIP-1043).
+/// First version that reports a missing group as an error (KIP-1043).
 const TELLS_NOT_FOUND: i16 = 6;
 
-/// Answers one request.
+/// Handles DescribeGroups.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,

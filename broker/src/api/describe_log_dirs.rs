@@ -1,4 +1,4 @@
-//! DescribeLogDirs: what lies in the log directories, and how large they are (KIP-113, KIP-827).
+//! DescribeLogDirs (KIP-113, KIP-827): the replicas in each log directory, and the directory's capacity.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -16,10 +16,10 @@ use milena_storage::LogDir;
 use super::{Call, metadata::topic_name};
 use crate::disks::{Move, Moves};
 
-/// Size of a file system of which nothing is known.
+/// Total and usable bytes that are reported if the file system cannot be queried.
 const UNKNOWN: (i64, i64) = (-1, -1);
 
-/// Answers one request.
+/// Handles DescribeLogDirs.
 pub async fn handle(
     call: &Call,
     moves: &Arc<Moves>,
@@ -50,7 +50,7 @@ pub async fn handle(
 }
 
 fn result(path: &Path, (total, usable): (i64, i64)) -> DescribeLogDirsResult {
-    // Kafka's tools and clients know directories by their absolute paths.
+    // Kafka's tools and clients identify directories by absolute path.
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(path.display().to_string()))
@@ -58,7 +58,7 @@ fn result(path: &Path, (total, usable): (i64, i64)) -> DescribeLogDirsResult {
         .with_usable_bytes(usable)
 }
 
-/// Bytes of a directory's file system, and how many of them are free.
+/// Returns the total and free bytes of a directory's file system.
 fn size(dir: &LogDir) -> (i64, i64) {
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     dir.space().map_or(UNKNOWN, |space| (bytes(space.total), bytes(space.free)))
@@ -72,7 +72,7 @@ fn current(replica: &Partition) -> DescribeLogDirsPartition {
         .with_is_future_key(false)
 }
 
-/// A copy that is to take the replica's place, and how far it is behind.
+/// Describes a future replica: the copy that a move is creating, with its lag.
 fn future(one: &Move) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition::default()
         .with_partition_index(one.replica.index)

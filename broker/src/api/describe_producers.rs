@@ -1,4 +1,4 @@
-//! DescribeProducers (KIP-664): who wrote to a partition, and what last.
+//! DescribeProducers (KIP-664): the state of a partition's idempotent and transactional producers.
 
 use kafka_protocol::{
     ResponseError,
@@ -17,7 +17,7 @@ use super::Call;
 /// Estimated bytes per producer in a response, before and after encoding.
 const PRODUCER_BYTES: usize = 128;
 
-/// Answers one request.
+/// Handles DescribeProducers.
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
     call.learn(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
@@ -64,7 +64,7 @@ fn answer(index: i32, found: Result<Vec<ActiveProducer>, PartitionError>) -> Par
 
 fn find(view: &View, topic: &str, index: i32) -> Result<Vec<ActiveProducer>, PartitionError> {
     let topic = view.image.topic(topic).ok_or_else(|| {
-        PartitionError::new(index, ResponseError::UnknownTopicOrPartition, "no such topic here")
+        PartitionError::new(index, ResponseError::UnknownTopicOrPartition, "the topic does not exist")
     })?;
     view.replica(topic, index)?.active_producers()
 }

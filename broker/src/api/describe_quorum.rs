@@ -1,6 +1,6 @@
-//! DescribeQuorum (KIP-595). The cluster's state is in Kubernetes, and no broker votes on it. In the terms of Kafka's tools
-//! the broker that clients see as controller is the only voter, the others that are up observe it, and the metadata log is
-//! empty, so that nobody is behind.
+//! DescribeQuorum (KIP-595). Milena keeps its metadata in Kubernetes and has no quorum. For Kafka's tools,
+//! the response names the broker that clients see as controller as the only voter and the other live brokers
+//! as observers. The metadata log is empty, so no broker lags.
 
 use kafka_protocol::{
     ResponseError,
@@ -15,12 +15,12 @@ use milena_replicas::clock;
 
 use super::{Call, endpoint, memory::ENTRY_BYTES, metadata::controller};
 
-/// The only topic with a quorum in Kafka, of one partition.
+/// Kafka's metadata topic, which has one partition.
 const METADATA: &str = "__cluster_metadata";
-/// From this version on answers say how to reach each broker (KIP-853).
+/// First version whose response includes the brokers' addresses (KIP-853).
 const TELLS_NODES: i16 = 2;
 
-/// Answers one request.
+/// Handles DescribeQuorum.
 pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let view = call.node.view();
     let mut topics = Vec::with_capacity(request.topics.len());

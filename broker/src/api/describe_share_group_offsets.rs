@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: where share groups stand in their partitions, and how far they are behind (KIP-1226).
+//! DescribeShareGroupOffsets: the start offsets and lag of share groups (KIP-1226).
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -30,10 +30,10 @@ use super::{
     share_groups::{admit, explain},
 };
 
-/// A start offset, or a count of completed deliveries, that is not known.
+/// Value of an unknown start offset or count of completed deliveries.
 const UNKNOWN: i64 = -1;
 
-/// Answers one request.
+/// Handles DescribeShareGroupOffsets.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -55,7 +55,7 @@ pub async fn handle(
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
-/// `asked`: nothing for all partitions that the group has a state for.
+/// Describes one group. If `asked` is `None`, describes all partitions for which the group has state.
 async fn describe(
     call: &Call,
     coordinators: &Coordinators,
@@ -105,7 +105,8 @@ async fn describe(
     Ok(topics)
 }
 
-/// Asks share coordinators for the states, and then leaders for the ends of their logs, so that no lag is too small.
+/// Gets the state from the share coordinators, and then the log end offsets from the leaders. In this order
+/// the lag is never understated.
 async fn find_offsets(
     coordinators: &Coordinators,
     group_id: Arc<str>,
@@ -134,7 +135,7 @@ async fn find_offsets(
                     }
                     None => Some((
                         ResponseError::LeaderNotAvailable,
-                        "The partition's leader does not answer.".into(),
+                        "The partition's leader did not respond.".into(),
                     )),
                 }
             }

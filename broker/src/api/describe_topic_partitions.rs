@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics with their eligible leader replicas, page by page.
+//! DescribeTopicPartitions (KIP-966): paginated topic metadata, including eligible leader replicas.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use super::{
     operations,
 };
 
-/// Partitions in one answer, whatever the client asks for.
+/// Maximum number of partitions in one response.
 const MAX_PARTITIONS: usize = 2_000;
 
-/// Answers one request.
+/// Handles DescribeTopicPartitions.
 pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let has_all =
         |image: &ClusterImage| request.topics.iter().all(|topic| image.topic(&topic.name).is_some());
@@ -85,7 +85,7 @@ struct Page {
 }
 
 impl Page {
-    /// Adds a topic's partitions from `start` on; false once the page is full.
+    /// Adds a topic's partitions from `start` on. Returns false if the page is full.
     fn add(&mut self, image: &ClusterImage, name: &str, start: i32) -> bool {
         if self.left == 0 {
             self.next = Some(cursor(name, start));

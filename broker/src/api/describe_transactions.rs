@@ -1,4 +1,5 @@
-//! DescribeTransactions and ListTransactions (KIP-664): transactional ids whose coordinator this broker is.
+//! DescribeTransactions and ListTransactions (KIP-664), for the transactional IDs that this broker
+//! coordinates.
 
 use kafka_protocol::{
     ResponseError,
@@ -20,7 +21,7 @@ use milena_replicas::clock;
 
 use super::{Call, group_text::text, memory::ENTRY_BYTES};
 
-/// Answers DescribeTransactions.
+/// Handles DescribeTransactions.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,
@@ -36,7 +37,8 @@ pub async fn describe(
             states.push(refused.with_transactional_id(id));
             continue;
         }
-        // Brokers ask what this cluster's coordinator knows, also while the source serves.
+        // Other brokers need the local coordinator's state, even while clients are proxied to a mirror's
+        // source.
         let at_source =
             if call.peer().is_broker() { None } else { mirrors.relay.describe_transaction(&id).await.ok() };
         let found = match at_source {
@@ -80,7 +82,7 @@ fn described(transaction: &Transaction) -> describe_transactions_response::Trans
         .with_topics(topics.collect())
 }
 
-/// Answers ListTransactions.
+/// Handles ListTransactions.
 pub async fn list(
     call: &Call,
     coordinators: &Coordinators,

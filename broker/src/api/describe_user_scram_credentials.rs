@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (KIP-554): who has a password, and how often it is hashed.
+//! DescribeUserScramCredentials (KIP-554): each user's SCRAM mechanisms and iteration counts.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use milena_crds::credentials::UserCredentials;
 
 use super::{Call, group_text::text};
 
-/// Answers one request: of all users, or of those that are named.
+/// Describes the named users, or all users if the request names none.
 pub async fn handle(
     call: &Call,
     request: DescribeUserScramCredentialsRequest,

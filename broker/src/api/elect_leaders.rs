@@ -1,5 +1,5 @@
-//! ElectLeaders: elections that a client asks for (KIP-183, KIP-460). Judged here by what this broker sees, held by the
-//! control plane, and answered once this broker sees the new leader.
+//! ElectLeaders (KIP-183, KIP-460). This broker validates each election against its metadata, asks the
+//! control plane to hold it, and responds once it sees the new leader.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -24,10 +24,10 @@ use milena_node::node::Node;
 
 use super::{Call, request_wait};
 
-/// Topics whose elections are asked for at a time.
+/// Maximum number of topics whose elections run concurrently.
 const AT_A_TIME: usize = 16;
 
-/// Answers one request.
+/// Handles ElectLeaders.
 pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let kind = match request.election_type {
         0 => ElectionType::Preferred,
@@ -37,7 +37,7 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     let wait = request_wait(request.timeout_ms);
     let caught_up = &call.node.catch_up(Scope::Topics).await;
     let view = call.node.view();
-    // A client that names no partitions hears only of those where an election was due.
+    // If the request names no partitions, the response omits those that needed no election.
     let all = request.topic_partitions.is_none();
     let asked: Vec<(TopicName, Vec<i32>)> = match request.topic_partitions {
         Some(topics) => topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect(),
@@ -70,7 +70,7 @@ fn every_partition(topic: &Topic) -> (TopicName, Vec<i32>) {
     (TopicName(StrBytes::from_string(topic.name.to_string())), (0..topic.partition_count()).collect())
 }
 
-/// Elections in one topic.
+/// Holds the elections for one topic.
 async fn elect(
     node: &Node,
     image: &ClusterImage,
@@ -94,7 +94,7 @@ async fn elect(
     judged.into_iter().map(|(index, wish)| result(index, outcome(index, wish))).collect()
 }
 
-/// What to ask for, or why there is no election to hold.
+/// Returns the election to request, or the reason why none is needed or possible.
 fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) -> Result<Wish, Refusal> {
     let refuse = |code, message: String| Err(Refusal::new(code, message));
     let Some(state) = topic.partition(index) else {
@@ -122,7 +122,7 @@ fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) ->
             refuse(ResponseError::PreferredLeaderNotAvailable, message)
         }
         ElectionType::Unclean if !state.replicas.iter().any(|replica| lives(*replica)) => {
-            let message = format!("no broker with a replica of {}-{index} is up: {state}", topic.name);
+            let message = format!("all replicas of {}-{index} are down: {state}", topic.name);
             refuse(ResponseError::EligibleLeadersNotAvailable, message)
         }
         _ => Ok(Wish { kind, partition: index, leader_epoch: Some(state.leader_epoch) }),
@@ -136,7 +136,8 @@ fn has_what_is_wanted(state: &PartitionState, kind: ElectionType) -> bool {
     }
 }
 
-/// Asks for the elections and waits until every partition has changed; answers how each has ended that did.
+/// Requests the elections and waits for the leader epochs to rise. Returns the outcome for each partition
+/// whose epoch did.
 async fn hold(
     node: &Node,
     topic: &Topic,
@@ -166,7 +167,7 @@ async fn hold(
     all_ended.unwrap_or_else(|| ended(node.view().image.topic_by_id(topic.id).map(AsRef::as_ref)))
 }
 
-/// Whether a partition that has changed since has what was wanted.
+/// Checks that the partition's new state is the result that was requested.
 fn judge_outcome(state: &PartitionState, kind: ElectionType) -> Result<(), Refusal> {
     if has_what_is_wanted(state, kind) {
         return Ok(());
@@ -175,12 +176,12 @@ fn judge_outcome(state: &PartitionState, kind: ElectionType) -> Result<(), Refus
         ElectionType::Preferred => ResponseError::PreferredLeaderNotAvailable,
         ElectionType::Unclean => ResponseError::EligibleLeadersNotAvailable,
     };
-    Err(Refusal::new(code, format!("the partition changed otherwise meanwhile: {state}")))
+    Err(Refusal::new(code, format!("the partition changed during the election: {state}")))
 }
 
 fn too_late(topic: &Topic, index: i32, waited: Duration) -> Refusal {
     let message =
-        format!("no election in {}-{index} after {waited:?}: look at the operator's log", topic.name);
+        format!("no leader was elected for {}-{index} within {waited:?}; check the operator's log", topic.name);
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 

@@ -1,4 +1,4 @@
-//! A broker's address in an answer.
+//! Broker addresses in responses.
 
 use kafka_protocol::protocol::StrBytes;
 use milena_control::cluster::BrokerInfo;
@@ -7,7 +7,7 @@ use milena_replicas::View;
 
 use super::Call;
 
-/// Host, port and rack as the protocol has them.
+/// A broker's host, port and rack, in the protocol's types.
 pub struct Endpoint {
     /// Host name or address.
     pub host: StrBytes,
@@ -17,14 +17,14 @@ pub struct Endpoint {
     pub rack: Option<StrBytes>,
 }
 
-/// How the client of this call reaches a broker.
+/// Returns the address of a broker that is advertised to the client of this request.
 pub fn of(call: &Call, id: i32, broker: &BrokerInfo) -> Endpoint {
     let (host, port) = call.node.advertised.to(call.peer(), id, broker);
     let rack = broker.rack.as_deref().map(|rack| StrBytes::from_string(rack.to_owned()));
     Endpoint { host: StrBytes::from_string(host), port: i32::from(port), rack }
 }
 
-/// The live ones among some leaders, each once, for answers that tell where to go (KIP-951).
+/// Returns the addresses of those `leaders` that are alive, without duplicates, for leader hints (KIP-951).
 pub fn of_leaders(call: &Call, view: &View, mut leaders: Vec<i32>) -> Vec<LeaderEndpoint> {
     leaders.sort_unstable();
     leaders.dedup();

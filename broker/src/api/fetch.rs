@@ -1,4 +1,5 @@
-//! Fetch: batches out of logs, as they lie there. A request that finds too little waits for an append.
+//! Fetch: returns record batches as they are stored in the log. A request waits for appends until it has
+//! `min_bytes`.
 
 mod request;
 
@@ -17,21 +18,21 @@ use super::{Call, endpoint, request_wait};
 use crate::fetch::{Answered, Asking, Nearby, SessionCache, TopicKey};
 use request::Fetch;
 
-/// From this version on batches are sent as they lie in the log.
+/// First version whose batches are sent without conversion, directly from the log files.
 pub const LEFT_IN_FILES: i16 = 4;
-/// From this version on there are sessions (KIP-227).
+/// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
-/// From this version on an answer's size has a limit (KIP-74).
+/// First version with a size limit for the whole response (KIP-74).
 const LIMITED: i16 = 3;
-/// From this version on consumers may read from followers, and tell their rack (KIP-392).
+/// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
-/// From this version on answers name the leader to go to (KIP-951).
+/// First version whose response includes the current leader (KIP-951).
 const TELLS_LEADER: i16 = 16;
 
-/// Bytes of records that an answer brings into memory while others take all that there is for answers.
+/// Maximum record bytes that a response reads into memory while the response budget is full.
 const WHILE_MEMORY_IS_SHORT: usize = 16 * 1024;
 
-/// Answers one request.
+/// Handles Fetch.
 pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchAnswer {
     let has_sessions = call.head.api_version >= SESSIONS;
     let answered = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
@@ -77,15 +78,16 @@ async fn answer_in_time(
     }
 }
 
-/// Under a memory limit an answer counts from before it is read: one append may wake thousands of fetches. Those that have to
-/// be converted wait for room; others leave their records in files where there is none.
+/// Under a memory limit, reserves a response's memory before reading, because one append can wake thousands
+/// of fetches. If the budget is full, a response that needs conversion waits, and any other sends its records
+/// from the log files.
 async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut Asking) -> Option<WaitingAnswer<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;
     let mut reserved = limits.responses.waiting();
     if asking.version < LEFT_IN_FILES {
         limits.responses.room().await;
-        // As it was read, and as it is sent.
+        // One copy as read from the log, and one after conversion.
         reserved.holds(asking.max_bytes.saturating_mul(2));
     } else {
         asking.memory_bytes =
@@ -106,7 +108,8 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
         _ => limit,
     };
     let reach = if request.isolation_level == 1 { Reach::LastStableOffset } else { Reach::HighWatermark };
-    // As in Kafka, the selector says whom a leader sends on, and not whom a follower answers.
+    // As in Kafka, the replica selector only decides where a leader redirects consumers. Followers serve
+    // anyone.
     let any_replica = call.head.api_version >= RACKS;
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
@@ -123,7 +126,8 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
     }
 }
 
-/// `confirmed`: the replica that is named for partitions whose consumer is not sent on.
+/// Builds the response. `confirmed` is the preferred read replica for partitions whose consumer is not
+/// redirected.
 fn answer(
     call: &Call,
     view: &View,

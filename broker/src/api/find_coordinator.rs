@@ -1,4 +1,5 @@
-//! FindCoordinator: the leader of the partition that a group or a transactional id belongs to, of the topic that keeps them.
+//! FindCoordinator. A key's coordinator is the leader of the internal topic's partition that the key hashes
+//! to.
 
 use kafka_protocol::{
     ResponseError,
@@ -19,12 +20,12 @@ use milena_node::{
 
 use super::{Call, endpoint};
 
-/// From this version on a request names several groups (KIP-699).
+/// First version with multiple keys per request (KIP-699).
 const BATCHED: i16 = 4;
-/// From this version on it may name share partitions (KIP-932).
+/// First version that accepts share partition keys (KIP-932).
 const SHARE_KEYS: i16 = 6;
 
-/// Answers one request.
+/// Handles FindCoordinator.
 pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let batched = call.head.api_version >= BATCHED;
     let keys = if batched { request.coordinator_keys } else { vec![request.key] };
@@ -37,7 +38,7 @@ pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest)
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let one = coordinators.pop().unwrap_or_default();
-    // Kafka says so in these versions, and clients' tests know it.
+    // Kafka sends "NONE" in these versions, and some clients' tests expect it.
     let message =
         if one.error_code == 0 { Some(StrBytes::from_static_str("NONE")) } else { one.error_message };
     FindCoordinatorResponse::default()
@@ -50,7 +51,7 @@ pub async fn handle(call: &Call, peers: &Peers, request: FindCoordinatorRequest)
 
 async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Result<Coordinator, Refusal> {
     let Some(kind) = KINDS.iter().find(|kind| kind.key_type == key_type) else {
-        let message = format!("coordinators of type {key_type} are not offered");
+        let message = format!("coordinator type {key_type} is not supported");
         return Err(Refusal::new(ResponseError::InvalidRequest, message));
     };
     let name = kind.topic;
@@ -61,11 +62,11 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
     }
     let unavailable = |message: String| Refusal::new(ResponseError::CoordinatorNotAvailable, message);
     if kind.feature.is_some_and(|feature| call.node.view().image.features().level(feature) == 0) {
-        return Err(unavailable(format!("not every broker of the cluster has {} yet", kind.subject)));
+        return Err(unavailable(format!("not all brokers of the cluster support {} yet", kind.subject)));
     }
     let topic = topics::ensure(&call.node, name)
         .await
-        .map_err(|refusal| unavailable(format!("{name} cannot be made: {}", refusal.message)))?;
+        .map_err(|refusal| unavailable(format!("failed to create {name}: {}", refusal.message)))?;
     let index = partition_for(key, topic.partition_count());
     wait_for_next_leader(peers, |image, broker| image.leader(name, index) == Some(broker)).await;
     let image = peers.shown_image();
@@ -85,11 +86,11 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .with_port(endpoint.port))
 }
 
-/// Only brokers look for the coordinators of share partitions.
+/// Validates a share partition key. Only brokers may look up share coordinators.
 async fn check_share_key(call: &Call, key: &str) -> Result<(), Refusal> {
     let invalid = |message: &str| Err(Refusal::new(ResponseError::InvalidRequest, message));
     if call.head.api_version < SHARE_KEYS {
-        return invalid("share coordinators are looked for from version 6 on");
+        return invalid("finding a share coordinator requires version 6 or later");
     }
     if !call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
         return Err(unauthorized(AclResourceType::Cluster));

@@ -1,4 +1,4 @@
-//! Heartbeat: a member is alive, and hears whether it has to join again.
+//! Heartbeat: keeps the session of a classic group member alive, and tells the member when to rejoin.
 
 use kafka_protocol::messages;
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -11,7 +11,7 @@ use super::{
     group_text::{code, owned},
 };
 
-/// Answers one request.
+/// Handles Heartbeat.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -40,7 +40,7 @@ pub async fn handle(
         .await;
     let error = match beat {
         Ok(result) => result.err(),
-        // Nobody's session runs before the group is loaded.
+        // Sessions cannot expire until the group is loaded.
         Err(Error::CoordinatorLoadInProgress) => None,
         Err(error) => Some(error),
     };

@@ -1,4 +1,5 @@
-//! IncrementalAlterConfigs (KIP-339): sets, resets, or edits lists; what is not named stays.
+//! IncrementalAlterConfigs (KIP-339): sets or deletes keys, or edits lists. Keys that the request omits are
+//! unchanged.
 
 mod serving;
 
@@ -17,7 +18,7 @@ use milena_mirror_io::Mirrors;
 
 use super::{Call, config_changes, config_changes::Subject};
 
-/// Answers one request.
+/// Handles IncrementalAlterConfigs.
 pub async fn handle(
     call: &Call,
     mirrors: &Mirrors,
@@ -51,14 +52,14 @@ fn changes(subject: &Subject<'_>, edits: &[AlterableConfig]) -> Result<ConfigCha
         let name = edit.name.to_string();
         let value = edited(subject, edit)?;
         if changes.insert(name, value).is_some() {
-            let message = format!("Setting '{}' is named more than once.", &*edit.name);
+            let message = format!("Config '{}' is named more than once.", &*edit.name);
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
     }
     Ok(changes)
 }
 
-/// The value after an edit; none where it goes back to the default.
+/// Returns the value after an edit, or `None` if the key is reset to its default.
 fn edited(subject: &Subject<'_>, edit: &AlterableConfig) -> Result<Option<String>, Refusal> {
     let given = || {
         let missing = || {
@@ -74,13 +75,14 @@ fn edited(subject: &Subject<'_>, edit: &AlterableConfig) -> Result<Option<String
         3 => edit_list(subject, &edit.name, given()?, false).map(Some),
         other => {
             let message =
-                format!("Operation {other} is not known: set is 0, delete 1, append 2, subtract 3.");
+                format!("Unknown operation {other}. Use 0 (set), 1 (delete), 2 (append) or 3 (subtract).");
             Err(Refusal::new(ResponseError::InvalidRequest, message))
         }
     }
 }
 
-/// A list with items added that it lacks, or without those that it has. One that is not set begins as its default.
+/// Appends items to a list without duplicates, or removes them. A list that is not set starts from its
+/// default.
 fn edit_list(subject: &Subject<'_>, name: &str, items: &str, append: bool) -> Result<String, Refusal> {
     let is_list = |kind| matches!(kind, SettingType::List(_) | SettingType::ThrottledReplicas);
     let Some(setting) = (subject.find)(name).filter(|setting| is_list(setting.kind)) else {

@@ -1,4 +1,5 @@
-//! InitProducerId: an id for an idempotent or a transactional producer (KIP-98, KIP-360, KIP-939).
+//! InitProducerId (KIP-98, KIP-360, KIP-939): assigns an ID and epoch to an idempotent or transactional
+//! producer.
 
 use kafka_protocol::{
     ResponseError,
@@ -14,13 +15,13 @@ use milena_node::{
 
 use super::{Call, transactions::code};
 
-/// Below this version PRODUCER_FENCED is not understood.
+/// First version whose clients understand PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 4;
 
-/// Answers one request.
+/// Handles InitProducerId.
 ///
-/// An idempotent producer that raises its epoch gets a new id at epoch 0 instead, which fences as well: the sequences of the
-/// old id end with it.
+/// An idempotent producer that asks for an epoch bump gets a new ID with epoch 0 instead. That has the same
+/// effect, because sequence numbers belong to the old ID.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -54,7 +55,7 @@ pub async fn handle(
         return answer(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     if request.keep_prepared_txn {
-        // As in Kafka, whose coordinator cannot hand over an open transaction yet.
+        // As in Kafka, the coordinator cannot hand over a prepared transaction.
         return answer(nobody, ResponseError::UnsupportedVersion.code());
     }
     let producer = Some(known).filter(|known| *known != nobody);
@@ -80,7 +81,7 @@ pub async fn handle(
     }
 }
 
-/// Who may write to a topic may do so idempotently, whatever its name.
+/// Authorizes the request. As in Kafka, Write on any topic is enough for an idempotent producer.
 async fn check_rights(
     call: &Call,
     transactional_id: Option<&str>,

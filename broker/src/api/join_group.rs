@@ -1,4 +1,5 @@
-//! JoinGroup: a member joins the next generation of its group, and is answered when that begins.
+//! JoinGroup: adds a member to the next generation of a classic group. The response waits until the rebalance
+//! completes.
 
 use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, join_group_response::JoinGroupResponseMember,
@@ -17,14 +18,14 @@ use super::{
     group_text::{client_host, code, nullable, owned, text},
 };
 
-/// From this version on a member without an id is sent back with one (KIP-394).
+/// First version in which a new member gets MEMBER_ID_REQUIRED and rejoins with its ID (KIP-394).
 const REQUIRES_MEMBER_ID: i16 = 4;
-/// From this version on the protocol's name may be null, and the protocol's type is told (KIP-559).
+/// First version with a nullable protocol name and a protocol type in the response (KIP-559).
 const NULLABLE_PROTOCOL: i16 = 7;
-/// From this version on the leader may be told to keep the assignment (KIP-814).
+/// First version in which the leader can be told to skip the assignment (KIP-814).
 const SKIPS_ASSIGNMENT: i16 = 9;
 
-/// Answers one request.
+/// Handles JoinGroup.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,

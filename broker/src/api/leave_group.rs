@@ -1,4 +1,4 @@
-//! LeaveGroup: members go without waiting for their sessions to end.
+//! LeaveGroup: removes members from a classic group without waiting for their sessions to expire.
 
 use kafka_protocol::{
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
@@ -17,10 +17,10 @@ use super::{
     group_text::{code, nullable, owned, text},
 };
 
-/// From this version on a request names several members (KIP-345).
+/// First version with multiple members per request (KIP-345).
 const BATCHED: i16 = 3;
 
-/// Answers one request.
+/// Handles LeaveGroup.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,

@@ -1,4 +1,4 @@
-//! ListConfigResources (KIP-1142): what has settings.
+//! ListConfigResources (KIP-1142): lists the resources that have configs.
 
 use kafka_protocol::{
     ResponseError,
@@ -14,10 +14,10 @@ use super::{
     describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
 };
 
-/// Kinds that there are. No client is asked for metrics.
+/// The resource types that a request may name. There are never any client metrics subscriptions.
 const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-/// Answers one request. Version 0 asks for metrics of clients alone.
+/// Handles ListConfigResources. Version 0 lists only client metrics subscriptions, so its response is empty.
 pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     let asked = &request.resource_types;
     if asked.iter().any(|kind| !KINDS.contains(kind)) {

@@ -11,7 +11,7 @@ use milena_node::coordinators::Coordinators;
 
 use super::{Call, group_text::text};
 
-/// Answers one request.
+/// Handles ListGroups.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -35,7 +35,7 @@ pub async fn handle(
     }
 }
 
-/// Filters do not mind case; an empty one allows everything.
+/// Returns whether `name` passes a filter. Matching ignores case, and an empty filter matches everything.
 fn allows(filter: &[StrBytes], name: &str) -> bool {
     filter.is_empty() || filter.iter().any(|allowed| allowed.trim().eq_ignore_ascii_case(name))
 }

@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by time, and the special ones.
+//! ListOffsets: looks up offsets by timestamp, and the earliest, latest and other special offsets.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -25,28 +25,28 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{Call, request_wait};
 use crate::fetch::Nearby;
 
-/// From this version on answers carry leader epochs (KIP-320).
+/// First version whose response has leader epochs (KIP-320).
 const TELLS_EPOCH: i16 = 4;
-/// From this version on OFFSET_NOT_AVAILABLE is known (KIP-207).
+/// First version whose clients understand OFFSET_NOT_AVAILABLE (KIP-207).
 const KNOWS_NOT_AVAILABLE: i16 = 5;
-/// The replica id of consumers.
+/// Replica ID that consumers send.
 const CONSUMER: i32 = -1;
-/// The replica id of a client that asks for what any replica has.
+/// Replica ID of debugging tools, which may query any replica.
 const DEBUGGER: i32 = -2;
-/// The end of what consumers can read.
+/// The end offset that is visible to the consumer.
 const LATEST: i64 = -1;
 /// The log start offset.
 const EARLIEST: i64 = -2;
-/// The record of the greatest timestamp (KIP-734).
+/// The offset of the record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 /// The first offset on local disks (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
 /// The last offset in tiered storage (KIP-1005).
 const LATEST_TIERED: i64 = -5;
-/// The first offset that is yet to be put there (KIP-1023).
+/// The first offset that has not been uploaded to tiered storage (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// Special timestamps, with the version that brought each.
+/// The special timestamps, each with the version that introduced it.
 const SPECIAL: &[(i64, i16)] = &[
     (LATEST, 0),
     (EARLIEST, 0),
@@ -56,33 +56,37 @@ const SPECIAL: &[(i64, i16)] = &[
     (EARLIEST_PENDING_UPLOAD, 11),
 ];
 
-/// A new leader has so long to read a partition's manifest before its client is told to ask again.
+/// Time that a request waits for a new leader to read the partition's manifest, before the client is told to
+/// retry.
 const MANIFEST_WAIT: Duration = Duration::from_secs(1);
-/// How often it is looked whether it has.
+/// Interval between checks for the manifest.
 const LOOKS: Duration = Duration::from_millis(5);
 
-/// A mirrored changelog has so long to reach the source's end before Streams is told to ask again.
+/// Time that a request waits for a mirrored changelog to catch up with the source, before Streams is told to
+/// retry.
 const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
 
-/// So many partitions of a request wait for the bucket at a time.
+/// Maximum number of partitions of one request that query the bucket concurrently.
 const SIDE_BY_SIDE: usize = 16;
 
-/// Who asks.
+/// The parameters of a request that apply to all of its partitions.
 #[derive(Clone, Copy)]
 struct Asking {
     version: i16,
-    /// What is told to consumers is what they can read.
+    /// The upper bound for offsets. Consumers are only told about records that they can read.
     reach: Reach,
-    /// Whether a replica that does not lead answers, too.
+    /// Whether a follower may respond.
     any_replica: bool,
-    /// Whether an in-sync follower tells where its log begins and ends.
+    /// Whether an in-sync follower returns its own earliest and latest offsets, because the client fetches
+    /// from it.
     reads_here: bool,
-    /// When the request came, and for how long it waits for the bucket.
+    /// Arrival time of the request.
     began: Instant,
+    /// Maximum time to wait for the bucket.
     timeout: Duration,
 }
 
-/// Answers one request.
+/// Handles ListOffsets.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest) -> ListOffsetsResponse {
     // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
     let _ = call
@@ -149,15 +153,17 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-/// Whether Kafka Streams asks for a changelog, by the names that it gives its topics and clients. It takes the records up to
-/// the end for all of a task's state, and goes on from the group's offsets: those of a mirror's group are the source's.
+/// Returns whether Kafka Streams is restoring a changelog, judging by its naming conventions for topics and
+/// clients. Streams treats the records up to the end offset as a task's complete state and resumes from the
+/// group's offsets, which under a mirror are the source's. So the end offset must not lag behind the source.
 fn restores_state(call: &Call, topic: &str) -> bool {
     let client = call.head.client_id.as_deref().unwrap_or_default();
     topic.ends_with("-changelog") && (client.ends_with("-admin") || client.ends_with("-restore-consumer"))
 }
 
-/// The answer for one partition of a topic that the client `may` describe, and of which it names some `twice`. With
-/// `caught_up_by`, the end of a mirrored partition is not told while it is behind the source's.
+/// Authorizes and looks up one partition. `may` says whether the client may describe the topic, and `twice`
+/// has the partitions that the request repeats. With `caught_up_by`, a mirrored partition's end offset is
+/// returned only once it has caught up with the source.
 async fn look(
     asking: Asking,
     view: &View,
@@ -175,7 +181,7 @@ async fn look(
         return Err(asked_twice(index));
     }
     let late =
-        |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket has not answered in time");
+        |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket did not respond in time");
     timeout_at(asking.began + asking.timeout, find(asking, view, topic, asked, caught_up_by))
         .await
         .map_err(late)?
@@ -199,7 +205,7 @@ fn refusal(version: i16, error: &PartitionError) -> ListOffsetsPartitionResponse
     answer(version, error.partition, &FoundOffset::NONE).with_error_code(code.code())
 }
 
-/// Partitions that a request names more than once.
+/// Returns the partitions that a request names more than once.
 fn repeated(asked: &[ListOffsetsPartition]) -> HashSet<i32> {
     let mut seen = HashSet::with_capacity(asked.len());
     asked.iter().map(|asked| asked.partition_index).filter(|index| !seen.insert(*index)).collect()
@@ -209,7 +215,7 @@ fn asked_twice(index: i32) -> PartitionError {
     PartitionError::new(index, ResponseError::InvalidRequest, "the partition is named more than once")
 }
 
-/// What version 0 asks for: the offsets of before a time, as far as segments tell.
+/// Implements version 0, which returns the base offsets of the segments before a timestamp.
 fn before(
     replica: &Partition,
     reach: Reach,
@@ -225,7 +231,7 @@ fn before(
     Ok(if found.is_empty() { vec![FoundOffset::NONE] } else { found })
 }
 
-/// One offset; in version 0 there may be several.
+/// Looks up the offset for one partition. Version 0 can return several.
 async fn find(
     asking: Asking,
     view: &View,
@@ -237,14 +243,14 @@ async fn find(
         PartitionError::new(
             asked.partition_index,
             ResponseError::UnknownTopicOrPartition,
-            "no such topic here",
+            "the topic does not exist",
         )
     };
     let Asking { version, reach, any_replica, reads_here, began, .. } = asking;
     let time = asked.timestamp;
     if time < 0 && !SPECIAL.iter().any(|(special, from)| *special == time && version >= *from) {
         let message =
-            format!("{time} is no special timestamp that version {version} of ListOffsets knows here");
+            format!("timestamp {time} is not supported in version {version} of ListOffsets");
         return Err(PartitionError::new(asked.partition_index, ResponseError::UnsupportedVersion, message));
     }
     let replica = view.replica(topic.ok_or_else(unknown)?, asked.partition_index)?;

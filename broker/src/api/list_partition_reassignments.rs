@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (KIP-455): partitions that move.
+//! ListPartitionReassignments (KIP-455): lists the reassignments in progress.
 
 use kafka_protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
@@ -9,7 +9,7 @@ use milena_crds::partition::PartitionState;
 
 use super::{Call, metadata::topic_name};
 
-/// Answers one request. Topics and partitions that do not move, or are not there, are left out.
+/// Handles ListPartitionReassignments. Partitions that do not exist or are not being reassigned are omitted.
 pub async fn handle(
     call: &Call,
     request: ListPartitionReassignmentsRequest,
@@ -30,7 +30,7 @@ pub async fn handle(
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
-/// Those of the partitions that move, if there are any.
+/// Describes the `partitions` that are being reassigned, or returns `None` if there are none.
 fn moving(topic: &Topic, partitions: impl Iterator<Item = i32>) -> Option<OngoingTopicReassignment> {
     let one = |index: i32| {
         let state = topic.partition(index).filter(|state| state.is_reassigning())?;

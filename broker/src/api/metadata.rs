@@ -1,4 +1,4 @@
-//! Metadata: which brokers and topics there are, and who leads what.
+//! Metadata: the brokers, topics and partition leaders.
 
 use std::{
     collections::HashSet,
@@ -31,7 +31,7 @@ use super::{Call, endpoint, operations};
 /// Maximum wait for current metadata. It is short because the same request may be looking for the leaders of other topics.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Answers one request.
+/// Handles Metadata.
 pub async fn handle(
     call: &Call,
     peers: &Peers,
@@ -83,8 +83,8 @@ enum Asked {
     Topics(Vec<(Option<TopicName>, Uuid)>),
 }
 
-/// Version 0 says "all" by an empty list, later ones by null. Where there is an id it counts: the Java client has an empty
-/// name beside it.
+/// Returns the requested topics. Version 0 requests all topics with an empty list, later versions with null.
+/// A topic ID takes precedence, because the Java client sends an empty name with it.
 fn asked_names(call: &Call, request: &MetadataRequest) -> Asked {
     match &request.topics {
         None => Asked::All,
@@ -128,12 +128,12 @@ async fn learn_rights(call: &Call, peers: &Peers, asked: &Asked) {
     }
 }
 
-/// Whether the client may know of a topic.
+/// Returns whether the client may describe a topic.
 fn is_shown(call: &Call, topic: &str) -> bool {
     call.would_allow(AclOperation::Describe, AclResourceType::Topic, topic)
 }
 
-/// Whether a broker leads anything of what is asked for.
+/// Returns whether `broker` leads a partition of any requested topic.
 fn is_led(image: &ClusterImage, asked: &Asked, broker: i32) -> bool {
     let leads = |topic: &Arc<Topic>| topic.is_led_by(broker);
     match asked {
@@ -148,7 +148,7 @@ fn find<'a>(image: &'a ClusterImage, name: Option<&TopicName>, id: Uuid) -> Opti
     name.map_or_else(|| image.topic_by_id(id), |name| image.topic(name))
 }
 
-/// Makes the topics that are asked for and missing; answers those that could not be made, and why.
+/// Auto-creates the requested topics that are missing. Returns the ones that failed, with their errors.
 async fn create_missing(
     call: &Call,
     mirrors: &Mirrors,
@@ -174,7 +174,7 @@ async fn create_missing(
             }
             Err(refusal) => refusal,
         };
-        // A topic on its way is worth asking for again; the client does so by itself.
+        // The topic is still being created, so return an error that clients retry.
         let code = match refusal.code {
             ResponseError::RequestTimedOut => ResponseError::LeaderNotAvailable,
             code => code,
@@ -193,7 +193,7 @@ fn answer_one(
 ) -> MetadataResponseTopic {
     let found = find(image, name.as_ref(), id);
     let asked = name.as_deref().map(|name| &**name).or_else(|| found.map(|topic| &*topic.name));
-    // Whether there is such a topic is nobody's business who may not see it.
+    // A client that may not describe a topic must not learn whether it exists.
     let may = |topic: &str| call.is_allowed(AclOperation::Describe, AclResourceType::Topic, topic);
     let is_hidden = asked.is_some_and(|topic| !may(topic));
     let Some(topic) = found.filter(|_| !is_hidden) else {
@@ -264,7 +264,8 @@ fn partition(
         ))
 }
 
-/// Replicas on brokers that are not up, or that cannot serve them: their log directory has failed, for one.
+/// Returns the replicas whose broker is down or cannot serve them, for example because of a failed log
+/// directory.
 pub fn offline_replicas(image: &ClusterImage, key: PartitionKey, state: &PartitionState) -> Vec<BrokerId> {
     let is_offline =
         |replica: &i32| image.live_broker(*replica).is_none_or(|broker| broker.offline.contains(&key));
@@ -287,14 +288,14 @@ fn brokers(call: &Call, peers: &Peers, image: &ClusterImage) -> Vec<MetadataResp
         .collect()
 }
 
-/// Any broker takes the requests that Kafka sends to its controller, so the first one that is up is named:
-/// the same for every client, and always among the brokers listed.
+/// Returns the broker that clients are told is the controller. Any broker accepts controller requests, so
+/// this is the first live one: it is the same for all clients, and always in the list of brokers.
 pub fn controller(image: &ClusterImage) -> BrokerId {
     let first = image.brokers.iter().find(|(_, broker)| broker.alive);
     BrokerId(first.map_or(-1, |(id, _)| *id))
 }
 
-/// A topic's name as the protocol has it.
+/// Converts a topic name for a response.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

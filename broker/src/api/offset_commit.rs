@@ -1,4 +1,4 @@
-//! OffsetCommit: how far a group has consumed.
+//! OffsetCommit: stores a group's committed offsets.
 
 use kafka_protocol::{
     ResponseError,
@@ -25,14 +25,14 @@ use super::{
     metadata::topic_name,
 };
 
-/// From this version on GROUP_ID_NOT_FOUND is understood (KIP-848).
+/// First version whose clients understand GROUP_ID_NOT_FOUND (KIP-848).
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
-/// From this version on topics are named by their ids.
+/// First version that identifies topics by ID.
 const TOPIC_IDS: i16 = 10;
-/// The retention of a client that does not choose one.
+/// Retention time that a client sends to use the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
 
-/// Answers one request.
+/// Handles OffsetCommit.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -114,28 +114,29 @@ async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result
     }
 }
 
-/// Has [`may_not_read`] know about these topics.
+/// Prefetches the permissions that [`may_not_read`] needs for these topics.
 pub async fn learn_to_read<'a>(call: &Call, topics: impl IntoIterator<Item = &'a str>) {
     call.learn(AclOperation::Read, AclResourceType::Topic, topics).await;
 }
 
-/// TOPIC_AUTHORIZATION_FAILED where the client may not read a topic.
+/// Returns TOPIC_AUTHORIZATION_FAILED if the client may not read the topic.
 pub fn may_not_read(call: &Call, topic: &str) -> Option<ResponseError> {
     let may = call.is_allowed(AclOperation::Read, AclResourceType::Topic, topic);
     (!may).then_some(ResponseError::TopicAuthorizationFailed)
 }
 
-/// The name of the topic with this id; empty where there is none.
+/// Returns the name of the topic with this ID, or an empty name if it is unknown.
 pub fn name_by_id(view: &View, id: Uuid) -> TopicName {
     view.image.topic_by_id(id).map(|topic| topic_name(&topic.name)).unwrap_or_default()
 }
 
-/// Why no offset of a topic is taken. `by_id`: its name is that of [`name_by_id`].
+/// Returns the error for all offsets of a topic, if any. With `by_id`, `topic` comes from [`name_by_id`].
 pub fn may_not_commit(call: &Call, topic: &str, by_id: bool) -> Option<ResponseError> {
     if by_id && topic.is_empty() { Some(ResponseError::UnknownTopicId) } else { may_not_read(call, topic) }
 }
 
-/// The offsets of partitions that exist, and the answer as it is without them: those that do not are refused. `refused`: all are.
+/// Returns the offsets to commit, and a response in which unknown partitions already have their error. If
+/// `refused` is set, all partitions get that error.
 pub fn split(
     view: &View,
     topic: OffsetCommitRequestTopic,
@@ -170,7 +171,8 @@ pub fn split(
     (Some(commit).filter(|commit| !commit.partitions.is_empty()), answers)
 }
 
-/// Puts the outcome into the answers of the partitions that were handed on, which are in the same order.
+/// Copies the coordinator's results into the partitions that have no error yet. Both lists are in the same
+/// order.
 pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
     let handed_on = answers
         .iter_mut()
@@ -187,7 +189,7 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
     }
 }
 
-/// The same for what was passed on to the source of a mirror; false where it was not.
+/// Like [`fill`], for a commit that was proxied to a mirror's source. Returns false if it was not proxied.
 pub fn fill_passed(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotPassed>) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),

@@ -1,4 +1,4 @@
-//! OffsetDelete: a group forgets how far it has consumed (KIP-496).
+//! OffsetDelete (KIP-496): deletes a group's committed offsets.
 
 use kafka_protocol::{
     ResponseError,
@@ -22,7 +22,7 @@ use super::{
     offset_commit::{learn_to_read, may_not_read},
 };
 
-/// Answers one request.
+/// Handles OffsetDelete.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -81,7 +81,7 @@ pub async fn handle(
         Err(Error::GroupIdNotFound) if passed.is_ok() => OffsetDeleteResponse::default().with_topics(answers),
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         Ok(deleted) => {
-            // The outcome names every partition that there is, in the order of the request.
+            // The result lists the partitions that exist, in request order.
             let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
             let partitions = partitions.filter(|answer| answer.error_code == 0);
             for (answer, deleted) in partitions.zip(deleted) {

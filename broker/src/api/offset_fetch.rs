@@ -1,4 +1,4 @@
-//! OffsetFetch: from where a group goes on consuming.
+//! OffsetFetch: returns a group's committed offsets.
 
 use std::collections::HashSet;
 
@@ -31,14 +31,14 @@ use super::{
     offset_commit::name_by_id,
 };
 
-/// From this version on an error of the group has a place of its own in the answer.
+/// First version with a group-level error code.
 const GROUP_ERROR: i16 = 2;
-/// From this version on a request names several groups (KIP-709).
+/// First version with multiple groups per request (KIP-709).
 const BATCHED: i16 = 8;
-/// From this version on topics are named by their ids.
+/// First version that identifies topics by ID.
 const TOPIC_IDS: i16 = 10;
 
-/// Answers one request.
+/// Handles OffsetFetch.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -110,7 +110,7 @@ async fn one_group(
     }
 }
 
-/// A client that does not say which member it is: before version 9, and administrators.
+/// Member ID and epoch of admin clients, and of all requests before version 9.
 const NO_MEMBER: (Option<&str>, i32) = (None, -1);
 
 type Asked = (TopicName, Vec<i32>);
@@ -178,7 +178,8 @@ fn with_id(view: &View, (name, partitions): &Asked) -> FetchTopic {
     FetchTopic { name: name.to_string(), topic_id, partitions: partitions.clone() }
 }
 
-/// An error that is told for each partition: one of the group before version 2, or that the client may not see them.
+/// Reports `error` on each partition. This is used for topic authorization errors, and for group errors
+/// before version 2.
 fn failed(topics: Vec<Asked>, error: Error) -> Vec<FetchedTopic> {
     let partition = |partition| FetchedOffset {
         partition,
@@ -208,7 +209,7 @@ fn topic(topic: FetchedTopic) -> OffsetFetchResponseTopic {
         .with_partitions(topic.partitions.into_iter().map(partition).collect())
 }
 
-/// None for a topic that is gone: it has no id to be named by.
+/// Returns `None` for a deleted topic, whose ID is no longer known.
 fn topic_by_id(view: &View, topic: FetchedTopic) -> Option<OffsetFetchResponseTopics> {
     let id = view.image.topic(&topic.name)?.id;
     Some(topic_of_group(topic).with_topic_id(id))

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where a leader epoch ended (KIP-101, KIP-320).
+//! OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of a leader epoch.
 
 use kafka_protocol::{
     ResponseError,
@@ -13,7 +13,7 @@ use milena_replicas::{PartitionError, View};
 
 use super::Call;
 
-/// Answers one request.
+/// Handles OffsetForLeaderEpoch.
 pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
@@ -48,7 +48,7 @@ fn answer(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffs
 
 fn find(view: &View, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), PartitionError> {
     let topic = view.image.topic(topic).ok_or_else(|| {
-        PartitionError::new(asked.partition, ResponseError::UnknownTopicOrPartition, "no such topic here")
+        PartitionError::new(asked.partition, ResponseError::UnknownTopicOrPartition, "the topic does not exist")
     })?;
     let replica = view.replica(topic, asked.partition)?;
     replica.check_epoch(asked.current_leader_epoch)?;

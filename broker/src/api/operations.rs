@@ -1,18 +1,19 @@
-//! What a client may do, where it asks (KIP-430). Bits are Kafka's numbers of operations.
+//! Authorized operations in responses (KIP-430), as a bit set indexed by Kafka's operation codes.
 
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 
 use super::Call;
 
-/// Nobody asked.
+/// Value of the field if the client did not ask for it.
 pub const NOT_TOLD: i32 = i32::MIN;
 
-/// What the client may do with a resource, if it asks.
+/// Returns the operations that the client may perform on a resource, if it `asked` for them.
 pub async fn on(call: &Call, asked: bool, kind: AclResourceType, name: &str) -> i32 {
     if asked { call.rights.operations(kind, name).await } else { NOT_TOLD }
 }
 
-/// What the client may do with the cluster, if it asks and may know.
+/// Returns the operations that the client may perform on the cluster, if it `asked` and may describe the
+/// cluster.
 pub async fn on_cluster(call: &Call, asked: bool) -> i32 {
     match asked {
         true if !call.may_on_cluster(AclOperation::Describe).await => 0,

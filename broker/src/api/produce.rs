@@ -1,5 +1,6 @@
-//! Produce: batches into logs. Everything is done on the connection's task, from the frame to the page cache, and without
-//! reserving memory: what a request and its answer take is used again for the next one.
+//! Produce: appends batches to logs. The connection's task does all the work, from the frame to the page
+//! cache. It does not allocate, because the buffers for a request and its response are reused for the next
+//! one.
 
 mod diverted;
 mod rights;
@@ -30,41 +31,41 @@ use super::{Call, CallError, endpoint, throttle};
 use crate::schemas::{Freshness, check_records};
 use transactions::Joins;
 
-/// From this version on topics are named by id (KIP-516).
+/// First version that identifies topics by ID (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
-/// From this version on answers name the leader to go to (KIP-951).
+/// First version whose response includes the current leader (KIP-951).
 const TELLS_LEADER: i16 = 10;
 
-/// What became of one partition's records.
+/// The result of appending one partition's records.
 type Outcome = Result<(Arc<Partition>, Produced), PartitionError>;
 
-/// A request whose records are appended, as far as they were accepted, on its way to its answer.
+/// A Produce request whose accepted records are appended and whose response is not yet written.
 pub struct Appended {
     call: Call,
     request: ProduceRequest,
-    /// Those of all topics behind each other.
+    /// One outcome per partition, in request order.
     outcomes: Outcomes,
-    /// So many of them are final.
+    /// Number of leading outcomes that are final.
     settled: usize,
     deadline: Instant,
-    /// Whether Kubernetes has to be asked what the client may do, before all else.
+    /// Whether permissions must be fetched from Kubernetes before anything is appended.
     is_unasked: bool,
-    /// What coordinators have to be asked before anything is appended.
+    /// Partitions that the transaction coordinator must verify or add before anything is appended.
     joins: Option<Box<Joins>>,
-    /// How long the client has to wait for what it has used.
+    /// Throttle time for the response, from the client's quotas.
     throttle_time_ms: i32,
-    /// Whether a KafkaMirror has the say on some of its batches, or the schema registry has to be read for them.
+    /// Whether some batches need the slow path, because of a KafkaMirror or a stale schema registry cache.
     is_diverted: bool,
-    /// Requests that bring those to the mirror's source.
+    /// Pending requests that proxy batches to a mirror's source.
     passed: Vec<Passed>,
 }
 
-/// The memory for what becomes of a request's partitions, to be used again.
+/// A reusable buffer for the per-partition outcomes of a request.
 #[derive(Default)]
 pub struct Outcomes(Vec<Outcome>);
 
 impl Outcomes {
-    /// Empties it; what a large request took is given back.
+    /// Clears the buffer for reuse, and frees the capacity that a large request needed.
     pub fn again(mut self) -> Outcomes {
         self.0.clear();
         self.0.shrink_to(KEPT_OUTCOMES);
@@ -72,19 +73,20 @@ impl Outcomes {
     }
 }
 
-/// Room for so many partitions stays with a connection that idles.
+/// Capacity, in partitions, that an idle connection keeps.
 const KEPT_OUTCOMES: usize = 4;
 
 impl Appended {
-    /// Appends what a request brings. The connection's next one may come before this one is acknowledged.
+    /// Appends a request's records. The connection may start its next request before this one is
+    /// acknowledged.
     ///
     /// # Errors
-    /// The request is malformed: nothing was appended.
+    /// Fails if the request is malformed or too large. Nothing is appended then.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
         // Not reserved in the pool: while it waits for replicas, its frame counts against the budget of queued requests.
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
-        // As long as the client likes: what is not acknowledged yet may be, and an error before that time is a wrong one.
+        // The timeout is not capped: the records may still be committed, so an earlier error would be wrong.
         let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         let is_unasked = rights::have_to_be_learnt(&call, &request);
         let deadline = Instant::now() + wait;
@@ -106,7 +108,7 @@ impl Appended {
         Ok(appended)
     }
 
-    /// Has the client pay for a request of that length, which took so much of a thread's time.
+    /// Charges the client's quotas for a request of `length` bytes that took `time` to process.
     pub fn pay(&mut self, length: usize, time: Duration) {
         let used = [
             (Quota::ProducerByteRate, throttle::bytes(length)),
@@ -115,7 +117,7 @@ impl Appended {
         self.throttle_time_ms = throttle::milliseconds(self.call.pay(&used));
     }
 
-    /// Appends what can be appended at once.
+    /// Appends the records now, unless the transaction coordinator must be consulted first.
     fn begin(&mut self) {
         self.joins = transactions::joins(&self.call, &self.request);
         if self.joins.is_none() {
@@ -123,8 +125,8 @@ impl Appended {
         }
     }
 
-    /// The first write of a transaction to a partition: its coordinator is asked before anything is appended. So is the API
-    /// server about rights that are not known yet.
+    /// Completes the steps that must precede the append, if any: fetching permissions from Kubernetes, and
+    /// consulting the coordinator about a transaction's first write to a partition.
     pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         if std::mem::take(&mut self.is_unasked) {
             rights::learn(&self.call, &self.request).await;
@@ -140,7 +142,8 @@ impl Appended {
         }
     }
 
-    /// `guards`: of each partition, in the request's order, where a coordinator was asked. None: all are diverted.
+    /// Appends each partition's records. `guards` has the transaction check for each partition, in request
+    /// order, if a coordinator was consulted. `None` sends all partitions to the slow path.
     fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
@@ -163,8 +166,8 @@ impl Appended {
         self.settled = if acks == 0 { self.outcomes.0.len() } else { 0 };
     }
 
-    /// Ends once everything is where `acks` wants it, or never will be, or the client's time is over. Dropped before its end,
-    /// it has lost nothing.
+    /// Waits until each partition has satisfied `acks`, has failed, or has timed out. This method is cancel
+    /// safe.
     pub async fn acknowledged(&mut self, waiter: &Arc<Waiter>) {
         if !self.passed.is_empty() {
             self.come_back().await;
@@ -186,10 +189,11 @@ impl Appended {
         }
     }
 
-    /// Writes the frame of the answer into `frame`, which stays empty for acks=0, and gives the memory back.
+    /// Encodes the response into `frame`, which stays empty for `acks=0`, and returns the buffer for reuse.
     ///
     /// # Errors
-    /// Something of a request with acks=0 was refused: that its connection is closed is all that its client can be told.
+    /// Fails if part of an `acks=0` request was rejected. Closing the connection is the only way to tell the
+    /// client.
     pub fn answer(self, frame: &mut Vec<u8>) -> Result<Outcomes, CallError> {
         frame.clear();
         if self.request.acks == 0 {
@@ -226,14 +230,14 @@ impl Appended {
         answer.end(&endpoint::of_leaders(&self.call, &self.call.node.view(), leaders), self.throttle_time_ms)
     }
 
-    /// A producer that waits for no answer asks for new leaders once its connection is closed, and would lose everything
-    /// until its metadata is old otherwise.
+    /// Fails if an `acks=0` request had an error. A closed connection makes the producer refresh its
+    /// metadata; otherwise it would keep sending to the wrong broker until its metadata expires.
     fn check_unanswered(&self) -> Result<(), CallError> {
         let mut errors = self.outcomes.0.iter().filter_map(|outcome| outcome.as_ref().err());
         let Some(error) = errors.next() else { return Ok(()) };
         info!(
-            client = ?self.call.head.client_id, partition = error.partition, %error,
-            "closing the connection of a producer with acks=0: some of what it sent was refused"
+            client = self.call.head.client_id.as_deref(), partition = error.partition, %error,
+            "closing the connection of a producer with acks=0 because some of its records were rejected"
         );
         Err(CallError::Unacknowledged { refused: errors.count() + 1 })
     }
@@ -277,10 +281,10 @@ fn produce_to_partition(
         Err(code @ ResponseError::TransactionalIdAuthorizationFailed) => {
             return refuse(code, "Transactional Id authorization failed.".into());
         }
-        Err(code) => return refuse(code, "no such topic here".into()),
+        Err(code) => return refuse(code, "the topic does not exist".into()),
     };
     if topic.is_internal() {
-        return refuse(ResponseError::InvalidTopicException, "only brokers write to this topic".into());
+        return refuse(ResponseError::InvalidTopicException, "clients cannot write to an internal topic".into());
     }
     let replica = view.replica(topic, index)?;
     let guard = guard.ok_or_else(|| PartitionError::diverted(index))?;
@@ -304,7 +308,7 @@ fn append(
     let produced = replica
         .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()
         {
-            // Dead letters of share groups.
+            // Brokers produce only dead letters of share groups, which are not validated.
             true => Ok(()),
             false => check_records(&call.node, &replica, demands, batch, registry),
         })
@@ -316,10 +320,10 @@ fn append(
 
 fn too_late(replica: &Partition, acks: Acks, timeout_ms: i32) -> PartitionError {
     let missed = match acks {
-        Acks::All => "on every in-sync replica",
-        Acks::Leader => "on disk, as flush.messages asks,",
+        Acks::All => "replicated to all in-sync replicas",
+        Acks::Leader => "synced to disk, as flush.messages requires,",
     };
-    let message = format!("not {missed} after {timeout_ms} ms");
+    let message = format!("the records were not {missed} within {timeout_ms} ms");
     PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)
 }
 

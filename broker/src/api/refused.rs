@@ -1,4 +1,4 @@
-//! Requests that are refused whole, in the form that each API has for that: their clients may not do something with the cluster.
+//! CLUSTER_AUTHORIZATION_FAILED responses, for the APIs that need a permission on the cluster.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,16 @@ use kafka_protocol::{
 
 const CODE: i16 = ResponseError::ClusterAuthorizationFailed.code();
 
-/// From this version on the answer to ElectLeaders has an error of its own.
+/// First version of ElectLeaders with a top-level error code.
 const ELECTION_ERROR: i16 = 1;
 
 fn message() -> Option<StrBytes> {
     Some(StrBytes::from_static_str("Cluster authorization failed."))
 }
 
-/// A request that can be refused whole.
+/// A request that is authorized as a whole.
 pub trait Refuse: Request {
-    /// The answer: CLUSTER_AUTHORIZATION_FAILED.
+    /// Builds a response that reports CLUSTER_AUTHORIZATION_FAILED.
     fn refused(self, api_version: i16) -> Self::Response;
 }
 

@@ -1,4 +1,5 @@
-//! SaslAuthenticate of a client who has logged in, or need not: `net::login` answers those that are expected.
+//! SaslAuthenticate on a connection that is already authenticated or does not use SASL. The `connections`
+//! module handles authentication itself.
 
 use kafka_protocol::{
     ResponseError,
@@ -8,7 +9,7 @@ use kafka_protocol::{
 
 use super::Call;
 
-/// Answers one request.
+/// Rejects the request with ILLEGAL_SASL_STATE.
 pub async fn handle(_: &Call, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     let message = "SaslAuthenticate request received after successful authentication";
     SaslAuthenticateResponse::default()

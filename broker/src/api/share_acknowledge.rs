@@ -1,4 +1,5 @@
-//! ShareAcknowledge, and what ShareFetch has in common with it: an acknowledgement is answered once the share coordinator has it.
+//! ShareAcknowledge, and the parts that ShareFetch also uses. The response waits until the share coordinator
+//! has stored the acknowledgements.
 
 use std::sync::Arc;
 
@@ -23,15 +24,15 @@ use uuid::Uuid;
 
 use super::{Call, endpoint};
 
-/// As long as a UUID in writing.
+/// Length of a UUID as text.
 const MAX_MEMBER_ID_CHARS: usize = 36;
 
-/// A partition's acknowledgements as they were read; none where the request has none for it.
+/// A partition's parsed acknowledgements, or `None` if the request has none for it.
 pub type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
-/// What has become of them so far.
+/// A partition's acknowledgements that were applied and may not be stored yet.
 pub type Taken = (PartitionId, Result<Option<Unwritten>, Refusal>);
 
-/// Answers one request.
+/// Handles ShareAcknowledge.
 pub async fn handle(
     call: &Call,
     queues: &Arc<Queues>,
@@ -100,14 +101,14 @@ async fn answer(
     })
 }
 
-/// The ids of group and member, if the client may consume as that.
+/// Validates and authorizes the consumer. Returns its group ID and member ID.
 pub async fn check_consumer<'a>(
     call: &Call,
     group_id: &'a Option<StrBytes>,
     member_id: &'a Option<StrBytes>,
     epoch: i32,
 ) -> Result<(&'a str, &'a str), ResponseError> {
-    // A later request has a session, or is refused for the lack of one.
+    // Only a new session needs this check: later requests fail anyway without a session.
     if epoch == INITIAL_EPOCH && call.node.feature_level(SHARE_VERSION) == 0 {
         return Err(ResponseError::UnsupportedVersion);
     }
@@ -119,7 +120,7 @@ pub async fn check_consumer<'a>(
     Ok((group_id, member_id.ok_or(ResponseError::InvalidRequest)?))
 }
 
-/// Reads batches of first offset, last offset and types.
+/// Parses acknowledgement batches, each given as first offset, last offset and acknowledge types.
 pub fn read_batches(
     batches: &mut dyn Iterator<Item = (i64, i64, &[i8])>,
     may_renew: bool,
@@ -131,14 +132,14 @@ pub fn read_batches(
     Ok(all)
 }
 
-/// Has it known whether the client may read these topics.
+/// Prefetches whether the client may read these topics.
 pub async fn learn_rights(call: &Call, view: &View, ids: Vec<Uuid>) {
     let names: Vec<&str> =
         ids.iter().filter_map(|id| view.image.topic_by_id(*id)).map(|topic| &*topic.name).collect();
     call.learn(AclOperation::Read, AclResourceType::Topic, names).await;
 }
 
-/// Hands acknowledgements to their queues.
+/// Applies acknowledgements to their share partitions.
 pub async fn take_all(
     call: &Call,
     queues: &Queues,
@@ -163,13 +164,14 @@ pub async fn take_all(
     read.into_iter().map(|(id, read)| (id, take(id, read))).collect()
 }
 
-/// Waits for what becomes of a partition's acknowledgements.
+/// Waits until a partition's acknowledgements are stored.
 pub async fn written(taken: Result<Option<Unwritten>, Refusal>) -> Result<(), Refusal> {
     let Some(unwritten) = taken? else { return Ok(()) };
     unwritten.written().await
 }
 
-/// The leader to go to and its epoch, where that is the refusal. It is added to `leaders`.
+/// If the error is about leadership, returns the current leader and its epoch, and adds the leader to
+/// `leaders`.
 pub fn leader_for(
     call: &Call,
     (topic_id, index): PartitionId,
@@ -188,7 +190,8 @@ pub fn leader_for(
     Some((leader, epoch))
 }
 
-/// A refusal as answers have it. As in Kafka, a consumer of a group that was reset is told to look for the leader.
+/// Converts an error for a response. As in Kafka, a consumer whose group's offsets were reset gets
+/// NOT_LEADER_OR_FOLLOWER.
 pub fn code_and_message(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let is_reset = refusal.code == ResponseError::FencedStateEpoch;
     let code = if is_reset { ResponseError::NotLeaderOrFollower } else { refusal.code };

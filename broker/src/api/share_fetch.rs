@@ -1,4 +1,5 @@
-//! ShareFetch: takes a consumer's acknowledgements, and locks the next records for it. A request that finds none waits.
+//! ShareFetch: applies a consumer's acknowledgements and acquires the next records for it, waiting if there
+//! are none.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,14 +32,15 @@ use super::{
     },
 };
 
-/// `share.acquire.mode`, by its numbers: `batch_optimized` and `record_limit`.
+/// Codes of `share.acquire.mode`: `batch_optimized` and `record_limit`.
 const MODES: [i8; 2] = [0, 1];
-/// Most bytes of records in an answer: they are read into memory, for their batches to be looked at.
+/// Maximum record bytes in a response. Records are read into memory, because their batch headers must be
+/// parsed.
 const MAX_ANSWER_BYTES: usize = 8 * 1024 * 1024;
-/// The same while other answers take all the memory that there is for them.
+/// Maximum record bytes in a response while the response budget is full.
 const WHILE_MEMORY_IS_SHORT: usize = 16 * 1024;
 
-/// Answers one request.
+/// Handles ShareFetch.
 pub async fn handle(call: &Call, queues: &Arc<Queues>, request: ShareFetchRequest) -> ShareFetchResponse {
     answer(call, queues, &request).await.unwrap_or_else(|error| ShareFetchResponse {
         error_code: error.code(),
@@ -102,7 +104,7 @@ async fn open_session(
     let connection = held.downcast_ref().ok_or(ResponseError::UnknownServerError)?;
     let opened = queues.open_session(group_id, member_id, connection);
     if opened.is_err() {
-        // Clients ask again at once.
+        // Clients retry without a back-off, so delay the error.
         sleep(request_wait(request.max_wait_ms)).await;
     }
     opened
@@ -117,7 +119,7 @@ fn update_session(call: &Call, session: &Session, request: &ShareFetchRequest) -
     session.update(&call.node.view(), &mut added, &mut forgotten)
 }
 
-/// A fetch that waits in line at its partitions until it is dropped.
+/// A fetch that is queued for records at its partitions until it is dropped.
 struct Fetch<'a> {
     session: &'a Session,
     settings: &'a Settings,
@@ -154,7 +156,7 @@ async fn fetch(
                 if call.node.limits.responses.is_full() { most.min(WHILE_MEMORY_IS_SHORT) } else { most };
             let asking = Asking {
                 wish,
-                // The batches of a partition that fit are rarely just as many bytes.
+                // Batches rarely fill `max_bytes` exactly, so a larger minimum might never be reached.
                 min_bytes: size(request.min_bytes).min(max_bytes / 2),
                 max_bytes,
                 is_late: Instant::now() >= deadline,

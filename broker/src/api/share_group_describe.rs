@@ -18,7 +18,7 @@ use super::{
     share_groups::{admit, explain},
 };
 
-/// Answers one request.
+/// Handles ShareGroupDescribe.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -50,7 +50,7 @@ async fn describe(
     let group = found.await??;
     let image = call.node.view().image.clone();
     let members: Vec<Member> = group.members.into_iter().map(|described| member(&image, described)).collect();
-    // A group whose members have topics that the client may not see is not shown.
+    // Hide the group if its members are assigned a topic that the client may not describe.
     let topics = members.iter().flat_map(|member| &member.assignment.topic_partitions);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
@@ -71,7 +71,7 @@ async fn describe(
 
 fn member(image: &ClusterImage, described: DescribedMember) -> Member {
     let DescribedMember { member_id, metadata, current } = described;
-    // A topic that is gone has no name any more.
+    // Deleted topics are omitted, because their names are no longer known.
     let assigned = current.assigned.into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = text(&*image.topic_by_id(topic_id)?.name);
         Some(TopicPartitions { topic_id, topic_name, partitions: partitions.into_iter().collect() })

@@ -1,4 +1,5 @@
-//! ShareGroupHeartbeat: a member of a share group joins, goes on, or leaves, and hears what it may consume (KIP-932).
+//! ShareGroupHeartbeat (KIP-932): a member joins, stays in or leaves its share group, and receives its
+//! assignment.
 
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{
@@ -19,7 +20,7 @@ use super::{
     share_groups::{admit, explain},
 };
 
-/// Answers one request.
+/// Handles ShareGroupHeartbeat.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -57,7 +58,7 @@ async fn beat(
         client_host: client_host(call),
     };
     let (token, answer) = oneshot::channel();
-    // It is heard even while nothing can be written: sessions go on.
+    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.share_heartbeat(member, token, now_ms, effects);

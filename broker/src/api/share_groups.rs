@@ -1,4 +1,4 @@
-//! What the APIs for members and offsets of share groups have in common.
+//! Helpers for the APIs that manage the members and offsets of share groups.
 
 use kafka_protocol::protocol::StrBytes;
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -7,7 +7,7 @@ use milena_coordinators::groups::{Error, consumer::Refusal};
 
 use super::{Call, group_text::text};
 
-/// Whether the cluster has share groups, and the client may do this with that group.
+/// Checks that share groups are enabled and that the client may perform `operation` on the group.
 ///
 /// # Errors
 /// UNSUPPORTED_VERSION or GROUP_AUTHORIZATION_FAILED.
@@ -22,7 +22,8 @@ pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Resu
     }
 }
 
-/// Code and message of an answer. Kafka's tools print the message and nothing else, so what people can mend has one.
+/// Returns the error code and message for a response. Kafka's tools print only the message, so errors that a
+/// user can fix always have one.
 pub fn explain(refusal: impl Into<Refusal>) -> (i16, Option<StrBytes>) {
     let Refusal { error, message } = refusal.into();
     let usual = match error {

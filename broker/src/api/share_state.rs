@@ -1,4 +1,5 @@
-//! The five APIs by which brokers ask the share coordinator (KIP-932). They have one form, and types of their own.
+//! The five APIs of the share coordinator (KIP-932), which only brokers call. They have the same structure
+//! but different types.
 
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
@@ -11,7 +12,8 @@ use uuid::Uuid;
 
 use super::{Call, memory::ENTRY_BYTES};
 
-/// Defines a handler by what it asks for a partition, and by what it fills into that partition's result.
+/// Defines a handler from the coordinator request to make for each partition, and the code that fills in the
+/// partition's result.
 macro_rules! handler {
     (
         $(#[$doc:meta])* $name:ident($request:ident) -> $module:ident::$response:ident, $topic:ident,
@@ -114,7 +116,7 @@ fn written(data: &write_share_group_state_request::PartitionData) -> State {
     State { summary, batches: batches.collect() }
 }
 
-/// So many partitions of a request are asked about at a time.
+/// Maximum number of partitions of one request that are processed concurrently.
 const AT_A_TIME: usize = 30;
 
 async fn ask_all(
@@ -149,8 +151,8 @@ async fn ask(
     key: SharePartitionKey,
     request: &Request,
 ) -> Result<State, Refusal> {
-    // Another broker may delete the state of a topic that is gone.
-    // Reads and writes are refused for the lack of a state, as in Kafka.
+    // The topic need not exist if another broker asks, because it may be deleting a deleted topic's state. As
+    // in Kafka, reads and writes fail later if there is no state.
     let is_exempt =
         call.peer().member.get().is_some() || matches!(request, Request::Read { .. } | Request::Write(_));
     let is_known = |image: &ClusterImage| {

@@ -30,11 +30,11 @@ use super::{
 /// The only assignor.
 const ASSIGNOR: &str = "sticky";
 
-/// What there is to say of a topology's description that was asked for.
+/// Status codes of a requested topology description.
 const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
 
-/// Answers one request.
+/// Handles StreamsGroupDescribe.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -61,7 +61,7 @@ fn refused(refusal: Refusal) -> DescribedGroup {
     DescribedGroup { error_code: refusal.error.code(), error_message, ..Default::default() }
 }
 
-/// A group whose topology has topics that the client may not see is not shown.
+/// Replaces the group with an error if its topology has a topic that the client may not describe.
 async fn hide(call: &Call, group: DescribedGroup) -> DescribedGroup {
     let mut topics = Vec::new();
     for part in group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()) {
@@ -141,7 +141,7 @@ fn subtopology(part: streams::Subtopology) -> Subtopology {
     }
 }
 
-/// By name.
+/// Converts internal topics for the response, sorted by name.
 fn internal_topics(topics: Vec<InternalTopic>) -> Vec<TopicInfo> {
     let mut infos: Vec<TopicInfo> = Vec::with_capacity(topics.len());
     for InternalTopic { name, partitions, replication_factor, configs } in topics {

@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: a thread of a Kafka Streams application joins, goes on, or leaves, and hears which tasks it is to
-//! have (KIP-1071).
+//! StreamsGroupHeartbeat (KIP-1071): a Kafka Streams thread joins, stays in or leaves its group, and receives
+//! its tasks.
 
 mod internal_topics;
 mod translate;
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::{Call, group_text::text};
 
-/// Answers one request.
+/// Handles StreamsGroupHeartbeat.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -39,7 +39,7 @@ pub async fn handle(
         Err(refusal) => return refused(refusal),
     };
     if !internal_topics::may_have_source_create(call, mirrors, &member).await {
-        let message = "The source of a mirror would make this group's internal topics: that takes the right to create them.";
+        let message = "This group's internal topics would be created at a mirror's source, which requires Create permission on them.";
         return refused(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });
     }
     let passed = mirrors.relay.streams_heartbeat(call.head.api_version, &request).await;
@@ -57,7 +57,8 @@ pub async fn handle(
             Err(refusal) => refused(refusal),
         },
     };
-    // After a cut, and on the way back, the other side has no such group. Only this error lets a member join again.
+    // After a cutover or failback, the other cluster does not have the group. Only UNKNOWN_MEMBER_ID makes a
+    // member rejoin.
     if response.error_code == Error::GroupIdNotFound.code()
         && request.member_epoch != JOINING
         && mirrors.relay.has_named_group(&request.group_id)
@@ -67,7 +68,7 @@ pub async fn handle(
     response
 }
 
-/// Whether the cluster has Streams groups, and the client may be a member of this one.
+/// Checks that Streams groups are enabled and that the client may join this one.
 pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(STREAMS_VERSION) == 0 {
         let message =
@@ -80,7 +81,7 @@ pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Whether the client may know of all topics of a topology.
+/// Returns whether the client may describe all of these topics.
 pub async fn may_describe(call: &Call, topics: Vec<&str>) -> bool {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     call.learn(describe, kind, topics.iter().copied()).await;
@@ -119,7 +120,7 @@ fn check_names(topology: &Topology) -> Result<(), Refusal> {
 async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
-    // It is heard even while nothing can be written: sessions go on.
+    // Heartbeats are processed even while the log is not writable, so that sessions do not expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.streams_heartbeat(request, token, now_ms, effects);

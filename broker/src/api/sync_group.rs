@@ -1,4 +1,4 @@
-//! SyncGroup: the leader gives its assignment, and everyone gets its part.
+//! SyncGroup: the leader of a classic group sends the assignment, and each member receives its part.
 
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -11,10 +11,10 @@ use super::{
     group_text::{code, nullable, owned},
 };
 
-/// From this version on the protocol is told (KIP-559).
+/// First version whose response includes the protocol type and name (KIP-559).
 const TELLS_PROTOCOL: i16 = 5;
 
-/// Answers one request.
+/// Handles SyncGroup.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,

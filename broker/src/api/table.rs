@@ -1,4 +1,5 @@
-//! How each API of `milena_protocol` is served: versions, handler, rights. ApiVersions is answered from here.
+//! The table of supported APIs, with their versions, handlers and required permissions. ApiVersions is built
+//! from it.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,29 +12,30 @@ use milena_protocol::{
 use super::{Answer, Call, CallError, refused::Refuse, too_large};
 use crate::broker::Broker;
 
-/// Answers a request, whose body it is given.
+/// Handles a request, given its body.
 pub type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, Answer>;
 
-/// One API.
+/// A supported API.
 pub struct Row {
-    /// Its key.
+    /// The API key.
     pub key: i16,
-    /// Its name, as in Kafka's protocol guide.
+    /// The name in Kafka's protocol guide.
     pub name: &'static str,
-    /// First version that is served.
+    /// Lowest supported version.
     pub min: i16,
-    /// Last version that is served.
+    /// Highest supported stable version.
     pub max: i16,
-    /// Whether the next one is served where `unstable.api.versions.enable` is set: Kafka may still change it.
+    /// Whether version `max + 1` is supported if `unstable.api.versions.enable` is set. Kafka may still
+    /// change that version.
     pub is_next_unstable: bool,
-    /// What answers it; none for Produce, whose requests are appended ([`super::begin_produce`]) before others are looked at.
+    /// The handler. `None` for Produce, which has its own path ([`super::begin_produce`]).
     pub handler: Option<Handler>,
-    /// What its clients need, where rights are asked for: an operation on each resource that is concerned, or on the cluster.
+    /// The permissions that the handler may check, on the cluster or on the resources in the request.
     pub needs: &'static [(AclOperation, AclResourceType)],
 }
 
 impl Row {
-    /// The last version that is served, or would be with the unstable one.
+    /// Returns the highest supported version, with or without the unstable one.
     pub fn last(&self, with_unstable: bool) -> i16 {
         self.max + i16::from(self.is_next_unstable && with_unstable)
     }
@@ -53,15 +55,17 @@ const PRODUCE: Row = Row {
     needs: needs![Write TransactionalId, Write Topic],
 };
 
-/// Behind a handler stand the rooms of the [`Broker`] that it is given; it can reach no other.
-/// `needs`: what the handler asks for each resource. `only for`: what a client needs on the cluster for any request of this API,
-/// which is refused whole otherwise. `next unstable`: see [`Row::is_next_unstable`].
+/// Builds [`TABLE`]. In a row:
+/// - the handler's arguments are the fields of [`Broker`] that it can use;
+/// - `needs` lists the permissions that the handler checks per resource;
+/// - `only for` is a permission on the cluster without which the whole request is rejected;
+/// - `next unstable` sets [`Row::is_next_unstable`].
 macro_rules! apis {
     ($(
         $name:ident $min:literal ..= $max:literal $request:ident => $file:ident::$handler:ident($($room:ident),*) $(as $kind:ident)?
         $(, needs [$($needs:tt)*])? $(, only for $whole:ident)? $(, next $next:ident)?;
     )*) => {
-        /// Every API that is served, by rising key.
+        /// All supported APIs, in ascending order of key.
         pub const TABLE: &[Row] = &[PRODUCE, $(Row {
             key: <$request as Request>::KEY,
             name: stringify!($name),
@@ -86,7 +90,8 @@ macro_rules! apis {
     };
 }
 
-/// The records of a fetch may lie in files: it has its own encoder.
+/// Encodes a response. Responses with `records` have their own encoder, because records may be sent from
+/// files.
 macro_rules! reply {
     ($call:ident, $body:ident, $request:ident, $response:ident) => {
         encode::<$request>(&$call, $body, $response)
@@ -244,12 +249,12 @@ const _: () = {
     }
 };
 
-/// Key and name of every API.
+/// Returns the key and name of every API.
 pub fn names() -> impl Iterator<Item = (i16, &'static str)> {
     TABLE.iter().map(|row| (row.key, row.name))
 }
 
-/// The row of an API key.
+/// Returns the row for an API key.
 pub fn find(key: i16) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.key == key)
 }

@@ -1,4 +1,5 @@
-//! Tests of requests that reach a broker just before it becomes coordinator or leader: the broker that sent their clients knew earlier.
+//! Tests of requests that reach a broker just before it becomes coordinator or leader, because another broker
+//! learned of the change first and redirected the client.
 
 use std::{pin::pin, sync::Arc};
 
@@ -33,7 +34,8 @@ use crate::{api, broker::Broker, testing};
 
 const GROUP: &str = "g";
 
-/// Has the broker know these topics, each with so many partitions, and host partition 0 of some.
+/// Publishes a view with these topics. Each is given as name, partition count and, if hosted here, the
+/// replica of partition 0.
 fn show(broker: &Broker, topics: &[(&str, usize, Option<&Arc<Partition>>)]) {
     let (mut image, mut hosted) = (ClusterImage::default(), Hosted::default());
     for (id, (name, partitions, here)) in (1..).map(Uuid::from_u128).zip(topics) {
@@ -80,10 +82,10 @@ async fn a_group_is_not_given_to_partition_0_while_the_topic_is_unknown() {
         Some(answer) => answer,
         None => asked.await,
     };
-    assert!(answer.is_err(), "what it commits there is never found again");
+    assert!(answer.is_err(), "offsets committed to partition 0 would never be found again");
 }
 
-/// In the version that adds its partition to the transaction.
+/// Returns a TxnOffsetCommit request in the version that implicitly adds its partition to the transaction.
 fn offsets_of_a_transaction() -> Bytes {
     let text = StrBytes::from_static_str;
     let topic = TxnOffsetCommitRequestTopic::default()
@@ -99,9 +101,9 @@ fn offsets_of_a_transaction() -> Bytes {
     frame(5, &request)
 }
 
-/// There is no coordinator of transactions here that could add the partition.
+/// The test has no transaction coordinator, so the partition cannot be added to the transaction.
 #[tokio::test(start_paused = true)]
-async fn a_new_coordinator_takes_no_offsets_that_no_transaction_would_end() {
+async fn new_coordinator_rejects_unverified_transactional_offsets() {
     let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (broker, only) = (testing::broker(folder.path()), partition(&dir));
     let shard = start(&only).await;
@@ -114,9 +116,9 @@ async fn a_new_coordinator_takes_no_offsets_that_no_transaction_would_end() {
     assert_eq!(only.reader().log_end_offset(), 0);
 }
 
-/// The coordinator is asked about `a` alone, for the broker does not lead `b` yet.
+/// Only `a` is verified with the coordinator, because the broker does not lead `b` yet.
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_takes_no_records_that_no_transaction_would_end() {
+async fn new_leader_rejects_unverified_transactional_records() {
     let folder = tempfile::tempdir().unwrap();
     let (broker, a, b) = (testing::broker(folder.path()), Arc::new(leads(4)), Arc::new(leads(4)));
     let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, 0).transactional();

@@ -1,4 +1,4 @@
-//! What a request costs its client's quotas, and how its answer tells the client to wait.
+//! Charges requests to their client's quotas, and writes the throttle time into responses.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use milena_protocol::{ApiKey, ResponseFrame};
 use super::{Answer, Call, table::Handler};
 use crate::broker::Broker;
 
-/// APIs whose answers begin with `throttle_time_ms`: from which version on, and from which their headers have tagged fields.
-/// Clients of others only notice that they are answered later.
+/// APIs whose response body starts with `throttle_time_ms`: the first version that has the field, and the
+/// first with a flexible header. Other APIs are throttled only by delaying the response.
 const TELLS_FIRST: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Fetch, 1, 12),
     (ApiKey::ShareFetch, 0, 0),
@@ -39,14 +39,15 @@ const TELLS_FIRST: &[(ApiKey, i16, i16)] = &[
     (ApiKey::ConsumerGroupHeartbeat, 0, 0),
 ];
 
-/// From these versions on a client that has changed too much is refused (KIP-599); older ones only wait.
+/// First versions that get THROTTLING_QUOTA_EXCEEDED above the controller mutation rate (KIP-599). Older ones
+/// are only delayed.
 const REFUSED_FROM: &[(ApiKey, i16)] =
     &[(ApiKey::CreateTopics, 6), (ApiKey::DeleteTopics, 5), (ApiKey::CreatePartitions, 3)];
 
-/// Length and correlation id of an answer.
+/// Size of a response's length prefix and correlation ID, in bytes.
 const HEAD: usize = 8;
 
-/// Has a request answered, and its client pay for it.
+/// Runs a handler and charges the client's quotas for it.
 pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, Answer> {
     if !call.has_quotas() {
         return handler(broker, call, body);
@@ -63,7 +64,7 @@ pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> Box
     })
 }
 
-/// Writes into an answer how long its client has to wait.
+/// Writes the client's throttle time into an encoded response.
 fn tell(call: &Call, frame: &mut ResponseFrame) {
     let (key, version) = (call.head.api_key, call.head.api_version);
     let row = TELLS_FIRST.iter().find(|(api, first, _)| *api as i16 == key && version >= *first);
@@ -73,19 +74,19 @@ fn tell(call: &Call, frame: &mut ResponseFrame) {
     }
 }
 
-/// A wait as answers have it.
+/// Converts a throttle time for a response.
 pub fn milliseconds(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// A number of bytes as quotas reckon with it.
+/// Converts a byte count to the floating point type that quotas use.
 pub fn bytes(count: usize) -> f64 {
-    // Exact up to four gigabytes, which no request has.
+    // Exact up to 4 GiB, which is more than any request.
     u32::try_from(count).map_or(f64::from(u32::MAX), f64::from)
 }
 
 impl Call {
-    /// Whether anybody's use of this broker is limited. The cluster's own brokers are never.
+    /// Returns whether quotas may apply to this request. Brokers of the same cluster are exempt.
     pub fn has_quotas(&self) -> bool {
         self.peer().member.get().is_none() && self.node.view().image.users.has_quotas()
     }
@@ -94,16 +95,16 @@ impl Call {
         self.head.client_id.as_deref().unwrap_or_default()
     }
 
-    /// Notes what the client has used, and answers how long it has to wait.
+    /// Records the client's usage, and returns its throttle time.
     pub fn pay(&self, used: &[(Quota, f64)]) -> Duration {
         let view = self.node.view();
         self.requester.spending.spend(&self.node.rates, &view.image.users, self.peer(), self.client(), used)
     }
 
-    /// Notes that the client makes or deletes so many partitions.
+    /// Charges the client for creating or deleting `count` partitions.
     ///
     /// # Errors
-    /// It has made or deleted too many just before.
+    /// THROTTLING_QUOTA_EXCEEDED if the client is already above its controller mutation rate.
     pub fn pay_for_partitions(&self, count: i32) -> Result<(), Refusal> {
         if !self.has_quotas() {
             return Ok(());

@@ -1,4 +1,5 @@
-//! StreamsGroupTopologyDescriptionUpdate: a member tells the processors of its topology, for people to look at (KIP-1331).
+//! StreamsGroupTopologyDescriptionUpdate (KIP-1331): a member uploads a description of its topology for tools
+//! to display.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -12,7 +13,7 @@ use milena_protocol::messages::{
 
 use super::{Call, group_text::text, streams_group_heartbeat::check_member};
 
-/// A description is kept as the request that brought it, in this version.
+/// A description is stored as its request, encoded in this version.
 const KEPT_VERSION: i16 = 0;
 const MAX_BYTES: usize = 1024 * 1024;
 
@@ -20,7 +21,7 @@ const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
-/// Answers one request.
+/// Handles StreamsGroupTopologyDescriptionUpdate.
 pub async fn handle(call: &Call, coordinators: &Coordinators, request: Request) -> Response {
     let Err(refusal) = keep(call, coordinators, &request).await else { return Response::default() };
     let error_message = Some(text(refusal.message)).filter(|message| !message.is_empty());
@@ -41,7 +42,7 @@ async fn keep(call: &Call, coordinators: &Coordinators, request: &Request) -> Re
     kept.await?
 }
 
-/// What is kept of a request, or what is wrong with it.
+/// Validates a request, and returns the bytes to store.
 fn check(request: &Request) -> Result<Bytes, String> {
     for (id, name) in [(&request.member_id, "MemberId"), (&request.group_id, "GroupId")] {
         if id.trim().is_empty() {
@@ -66,7 +67,7 @@ fn check(request: &Request) -> Result<Bytes, String> {
     Ok(bytes.into())
 }
 
-/// A description that was kept, as StreamsGroupDescribe shows it.
+/// Converts a stored description for StreamsGroupDescribe.
 pub fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
     let description = Request::decode(&mut kept, KEPT_VERSION).ok()?.topology_description;
     let parts = description.subtopologies.into_iter().map(|part| shown::TopologyDescriptionSubtopology {

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn: what a transactional producer asks its coordinator.
+//! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn: a transactional producer's requests to its coordinator.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,20 +25,20 @@ use milena_node::{
 
 use super::Call;
 
-/// From this version on brokers ask for several transactions at a time (KIP-890).
+/// First version of AddPartitionsToTxn that brokers send, with multiple transactions per request (KIP-890).
 const BATCHED: i16 = 4;
-/// From this version on each transaction has an epoch.
+/// First version of EndTxn that bumps the producer epoch after each transaction.
 const EPOCH_PER_TRANSACTION: i16 = 5;
-/// Below this version PRODUCER_FENCED is not understood.
+/// First version whose clients understand PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 2;
 
-/// Kafka's code, as a client of that version understands it.
+/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for versions before `knows_fenced`.
 pub fn code(call: &Call, code: i16, knows_fenced: i16) -> i16 {
     let is_unknown = code == Error::ProducerFenced.code() && call.head.api_version < knows_fenced;
     if is_unknown { ResponseError::InvalidProducerEpoch.code() } else { code }
 }
 
-/// Answers AddPartitionsToTxn.
+/// Handles AddPartitionsToTxn.
 pub async fn add_partitions(
     call: &Call,
     coordinators: &Coordinators,
@@ -72,7 +72,7 @@ pub async fn add_partitions(
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics)
 }
 
-/// The answer to a client that may not write to the transaction, or not to all of the topics.
+/// Returns the error response if the client may not write to the transactional ID or to one of the topics.
 async fn refused(
     call: &Call,
     transaction: &AddPartitionsToTxnTransaction,
@@ -156,7 +156,7 @@ async fn add_to_one(
     answer(&transaction.topics, |_, _| code)
 }
 
-/// The answer is Kafka's code. `group_id`: of AddOffsetsToTxn.
+/// Adds partitions to a transaction and returns Kafka's error code. `group_id` is set for AddOffsetsToTxn.
 async fn add(
     call: &Call,
     coordinators: &Coordinators,
@@ -192,7 +192,7 @@ fn answer(
     topics.iter().map(of_topic).collect()
 }
 
-/// Answers AddOffsetsToTxn: the group's partition of `__consumer_offsets` becomes part of the transaction.
+/// Handles AddOffsetsToTxn, which adds the group's partition of `__consumer_offsets` to the transaction.
 pub async fn add_offsets(
     call: &Call,
     coordinators: &Coordinators,
@@ -224,7 +224,7 @@ pub async fn add_offsets(
     AddOffsetsToTxnResponse::default().with_error_code(code)
 }
 
-/// Answers EndTxn.
+/// Handles EndTxn.
 pub async fn end(
     call: &Call,
     coordinators: &Coordinators,
@@ -251,8 +251,8 @@ pub async fn end(
     });
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
-        // Its AddPartitionsToTxn may have been lost, or comes late. The other error ends a producer of librdkafka for good; after
-        // this one it goes on in the next epoch, in which nothing late counts.
+        // The producer's AddPartitionsToTxn may have been lost or delayed. INVALID_TXN_STATE is fatal for
+        // librdkafka. After this error it continues with a new epoch, which fences any delayed request.
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
             (None, Error::InvalidProducerIdMapping.code())
         }

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: how far a group has consumed, once a producer's transaction is committed.
+//! TxnOffsetCommit: stores offsets that take effect when a producer's transaction commits.
 
 use std::collections::BTreeSet;
 
@@ -40,14 +40,15 @@ use super::{
     },
 };
 
-/// From this version on the first commit makes the group part of the transaction (KIP-890).
+/// First version in which a commit implicitly adds the group to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 5;
-/// From this version on TRANSACTION_ABORTABLE is understood.
+/// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 4;
-/// From this version on topics are named by their ids, and GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH are understood (KIP-1319).
+/// First version that identifies topics by ID, and whose clients understand GROUP_ID_NOT_FOUND and
+/// STALE_MEMBER_EPOCH (KIP-1319).
 const TOPIC_IDS: i16 = 6;
 
-/// Answers one request.
+/// Handles TxnOffsetCommit.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -120,8 +121,8 @@ pub async fn handle(
     response(answers)
 }
 
-/// The group's partition of `__consumer_offsets` has to be part of the transaction. The answer is what its records there
-/// rest on, or Kafka's error code where it is not.
+/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the guard
+/// for the append, or Kafka's error code.
 async fn join_transaction(
     call: &Call,
     coordinators: &Coordinators,
@@ -133,7 +134,8 @@ async fn join_transaction(
     if !adds && !call.node.config().transaction_verification {
         return Ok(Guard::Epoch);
     }
-    // A broker that is about to coordinate the group would take the offsets later, without having asked.
+    // Wait until this broker is the coordinator. If it became one later, it would accept the offsets
+    // unverified.
     coordinators.groups.check_here(group_id).await.map_err(Error::code)?;
     let partition = coordinators.groups.replica_of(group_id).ok_or(Error::NotCoordinator.code())?;
     let unasked = if adds { Guard::Epoch } else { Guard::Open };
@@ -147,14 +149,14 @@ async fn join_transaction(
     let code = join(coordinators, &asked).await.into_values().next().unwrap_or_default();
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
-        // The log would refuse it, too, and with it all that the coordinator has done since.
+        // Check now: a rejected append would also discard all later changes of the coordinator.
         return match has_ended {
             true => Err(Error::CoordinatorNotAvailable.code()),
             false => Ok(if adds { unasked } else { now }),
         };
     }
     let is = |errors: &[transactions::Error]| errors.iter().any(|error| error.code() == code);
-    // The client looks for the group's coordinator, and comes back.
+    // This error makes the client find the group's coordinator again and retry.
     if is(&[transactions::Error::NotCoordinator, transactions::Error::CoordinatorLoadInProgress]) {
         return Err(Error::CoordinatorNotAvailable.code());
     }
@@ -172,7 +174,7 @@ async fn commit_for(
 ) -> Result<Vec<CommittedTopic>, Error> {
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
-    // The log would refuse it, too, and with it all that the coordinator has done since.
+    // Check now: a rejected append would also discard all later changes of the coordinator.
     if let Some(partition) = groups.replica_of(&group_id).filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {
@@ -187,7 +189,7 @@ async fn commit_for(
     }
 }
 
-/// The same as OffsetCommit has it.
+/// Converts a topic to OffsetCommit's type, so that both APIs share their code.
 fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     let partitions = topic.partitions.into_iter().map(|partition| {
         OffsetCommitRequestPartition::default()

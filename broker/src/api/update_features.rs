@@ -1,5 +1,5 @@
-//! UpdateFeatures (KIP-584). A cluster moves on by itself once every broker has a feature's next level. Share groups and
-//! Streams groups can be held below that, by a setting of all brokers.
+//! UpdateFeatures (KIP-584). Feature levels rise automatically once every broker supports the next level.
+//! Only share groups and Streams groups can be held at a lower level, through a cluster-wide config.
 
 use kafka_protocol::{
     ResponseError,
@@ -14,12 +14,12 @@ use milena_node::node::Node;
 
 use super::{Call, config_changes::apply_to_brokers};
 
-/// From this version on there is one error for all features.
+/// First version with one error code for all features.
 const ONE_ERROR: i16 = 2;
 /// The `UpgradeType`s that may lower a level.
 const DOWNGRADES: [i8; 2] = [2, 3];
 
-/// Answers one request.
+/// Handles UpdateFeatures.
 pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let refused = update(call, &request).await.err();
     let code = refused.as_ref().map_or(0, |refusal| refusal.code.code());
@@ -46,29 +46,30 @@ async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refu
     apply_to_brokers(call, "", request.validate_only, |_| Ok(changes)).await
 }
 
-/// The change of a setting that gives a feature this level; nothing if it has that level.
+/// Returns the config change that sets a feature to the requested level, or `None` if it is already at that
+/// level.
 fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String, Option<String>)>, String> {
     let (name, wanted) = (update.feature.as_str(), update.max_version_level);
     let (level, highest) = (node.feature_level(name), Features::own().level(name));
     if highest == 0 {
-        return Err(format!("this cluster has no feature {name}: it needs none, leave it out"));
+        return Err(format!("this cluster has no feature {name}; omit it from the request"));
     }
     if wanted == level {
         return Ok(None);
     }
     if node.feature_limit(name).is_none() {
         return Err(format!(
-            "{name} is at level {level}, and moves on by itself once every broker has the next one: it cannot be set"
+            "{name} is at level {level} and cannot be set; it rises automatically once every broker supports the next level"
         ));
     }
     let common = node.view().image.features().level(name);
     if !(0..=common).contains(&wanted) {
-        return Err(format!("the brokers of this cluster have levels 0 to {common} of {name} in common"));
+        return Err(format!("the brokers of this cluster all support only levels 0 to {common} of {name}"));
     }
     if wanted < level && !update.allow_downgrade && !DOWNGRADES.contains(&update.upgrade_type) {
-        return Err(format!("{name} is at level {level}: a lower one takes a downgrade"));
+        return Err(format!("{name} is at level {level}; a lower level requires a downgrade"));
     }
-    // Without the setting, the levels of later releases come by themselves again.
+    // Remove the limit if possible, so that later releases raise the level automatically again.
     let setting = format!("milena.max.{name}");
     let is_needed = wanted < highest || node.config().layers.start.all().contains_key(&setting);
     Ok(Some((setting, is_needed.then(|| wanted.to_string()))))

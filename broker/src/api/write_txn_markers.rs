@@ -1,4 +1,5 @@
-//! WriteTxnMarkers: a transaction coordinator, or `kafka-transactions.sh`, ends a transaction in partitions led here.
+//! WriteTxnMarkers: a transaction coordinator or `kafka-transactions.sh` ends a transaction in partitions
+//! that this broker leads.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use milena_node::coordinators::{Codes, Coordinators, write_markers};
 
 use super::Call;
 
-/// Answers one request.
+/// Handles WriteTxnMarkers.
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
@@ -47,7 +48,7 @@ async fn write(
         let indexes: &mut BTreeSet<i32> = partitions.entry(topic.name.as_str().into()).or_default();
         indexes.extend(&topic.partition_indexes);
     }
-    // An administrator may abort one; only its coordinator knows that it has committed.
+    // An administrator may only abort, because only the coordinator knows whether a transaction committed.
     let may = may && (!marker.is_commit || call.peer().is_broker());
     let other = if may { 0 } else { ResponseError::ClusterAuthorizationFailed.code() };
     let codes = if may { write_markers(coordinators, marker, &partitions).await } else { Codes::default() };

@@ -1,4 +1,4 @@
-//! The fetch sessions that a broker keeps (KIP-227), and which of them go when there are too many.
+//! The cache of fetch sessions (KIP-227) and its eviction policy.
 
 use std::{
     collections::HashMap,
@@ -15,26 +15,26 @@ use rand::Rng;
 
 use super::Session;
 
-/// Sessions lie in so many maps, each with its own lock.
+/// Number of shards, each with its own lock.
 const SHARDS: usize = 8;
 
-/// How long a session is safe from larger ones, and how long an idle one stays: Kafka's
-/// `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
+/// Age from which a session can be evicted by a larger one, and idle time from which it can be evicted by
+/// any. This is Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_MS: i64 = 120_000;
 
-/// What all kept sessions may hold.
+/// Size limits of the cache.
 #[derive(Clone, Copy, Debug)]
 pub struct CacheLimits {
-    /// Most sessions (`max.incremental.fetch.session.cache.slots`).
+    /// Maximum number of sessions (`max.incremental.fetch.session.cache.slots`).
     pub sessions: usize,
-    /// Most partitions of all of them (`milena.fetch.session.cache.partitions`).
+    /// Maximum number of partitions in all sessions (`milena.fetch.session.cache.partitions`).
     pub partitions: usize,
 }
 
-/// By session id.
+/// Sessions by ID.
 type Sessions = HashMap<i32, Arc<Kept>>;
 
-/// The sessions of a broker.
+/// A broker's fetch sessions.
 #[derive(Debug)]
 pub struct SessionCache {
     shards: Vec<Shard>,
@@ -49,12 +49,12 @@ struct Shard {
     sessions: Mutex<Sessions>,
 }
 
-/// A session that is kept.
+/// A session in the cache.
 #[derive(Debug)]
 pub struct Kept {
-    /// The session's id.
+    /// The session ID.
     pub id: i32,
-    /// Whether its topics are named by id.
+    /// Whether the session identifies topics by ID.
     pub by_topic_id: bool,
     created_ms: i64,
     used_ms: AtomicI64,
@@ -62,29 +62,29 @@ pub struct Kept {
     state: Mutex<State>,
 }
 
-/// What requests of a session change.
+/// The mutable state of a cached session.
 #[derive(Debug)]
 pub struct State {
     /// The epoch that the next request must have.
     pub epoch: i32,
-    /// Its partitions.
+    /// The session's partitions.
     pub session: Session,
 }
 
 impl Kept {
-    /// The state, for one request at a time.
+    /// Locks the session's state.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 }
 
-/// The epoch after `epoch`: 0 begins a session and -1 ends it, so neither is reached by counting.
+/// Returns the next epoch. It wraps to 1, because 0 and -1 mean creating and closing a session.
 pub fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
 impl SessionCache {
-    /// A cache without sessions; `evictions` counts those that make room for others.
+    /// Creates an empty cache that counts evictions in `evictions`.
     pub fn new(limits: CacheLimits, evictions: Counter) -> SessionCache {
         let shards = SHARDS.min(limits.sessions);
         let capacity =
@@ -95,18 +95,18 @@ impl SessionCache {
         SessionCache { shards, limits, partitions: AtomicUsize::new(0), evictions }
     }
 
-    /// How many sessions there are, and how many partitions they have.
+    /// Returns the number of sessions and their total number of partitions.
     pub fn size(&self) -> (usize, usize) {
         let sessions = self.shards.iter().map(|shard| shard.sessions.lock().len()).sum();
         (sessions, self.partitions.load(Ordering::Relaxed))
     }
 
-    /// The session of that id.
+    /// Returns the session with this ID.
     pub fn get(&self, id: i32) -> Option<Arc<Kept>> {
         self.shard(id)?.sessions.lock().get(&id).cloned()
     }
 
-    /// Ends a session; one that is not there is no error.
+    /// Removes a session, if it exists.
     pub fn remove(&self, id: i32) {
         if let Some(shard) = self.shard(id) {
             let mut sessions = shard.sessions.lock();
@@ -116,8 +116,8 @@ impl SessionCache {
         }
     }
 
-    /// Notes that a session was used and how many partitions it has; false where it was ended meanwhile, or has
-    /// outgrown what all may have and is ended now.
+    /// Records a session's use and its new size. Returns false if the session was already removed, or is
+    /// removed now because it exceeds the cache's partition limit.
     pub fn touch(&self, kept: &Arc<Kept>, size: usize, now_ms: i64) -> bool {
         let Some(shard) = self.shard(kept.id) else { return false };
         let mut sessions = shard.sessions.lock();
@@ -135,7 +135,7 @@ impl SessionCache {
         fits
     }
 
-    /// Keeps a session whose first request is answered; its id, or 0 where there is no room for it.
+    /// Caches a session after its first request. Returns its ID, or 0 if the cache is full.
     pub fn admit(&self, session: Session, view: &View, by_topic_id: bool, now_ms: i64) -> i32 {
         let size = session.len();
         let total = self.partitions.fetch_add(size, Ordering::Relaxed).saturating_add(size);
@@ -159,7 +159,7 @@ impl SessionCache {
         id
     }
 
-    /// A shard with a free place, which may be that of another session.
+    /// Locks a shard that has a free slot, evicting a session if necessary.
     fn make_room(&self, size: usize, now_ms: i64) -> Option<(usize, MutexGuard<'_, Sessions>)> {
         let first = rand::rng().random_range(0..self.shards.len().max(1));
         for shard in (first..self.shards.len()).chain(0..first) {
@@ -198,7 +198,7 @@ impl SessionCache {
     }
 }
 
-/// What decides on a session's stay.
+/// The properties of a session that decide its eviction.
 #[derive(Clone, Copy, Debug)]
 struct Age {
     size: usize,
@@ -218,8 +218,9 @@ impl Kept {
     }
 }
 
-/// The session whose place a new one of that size gets, as in Kafka for consumers: the one unused for longest, if that is
-/// long; else the smallest one that is not young, if it is smaller.
+/// Chooses the session to evict for a new one of `size` partitions, as Kafka does for consumers. The first
+/// choice is the least recently used session if it has been idle for [`EVICTION_MS`]. The second is the
+/// smallest session of at least that age, if it is smaller than the new one.
 fn evictable(ages: &[Age], size: usize, now_ms: i64) -> Option<i32> {
     let is_long = |since: i64| now_ms.saturating_sub(since) > EVICTION_MS;
     let idle = ages.iter().min_by_key(|age| (age.used_ms, age.id))?;

@@ -1,4 +1,5 @@
-//! What old clients can read of what was found: message sets before Fetch 4, nothing of zstd topics before Fetch 10.
+//! Conversions for old clients. Fetch before version 4 needs legacy message sets, and before version 10
+//! cannot read zstd.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -6,23 +7,23 @@ use milena_protocol::Records;
 use milena_records::{Batches, Compression, MessageFormat, down_convert};
 use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
 
-/// From this version on message sets are of magic 1, and of magic 0 before.
+/// First version that reads message format 1. Earlier ones read format 0.
 const MAGIC_1: i16 = 2;
-/// From this version on record batches of magic 2 are read.
+/// First version that reads record batches (format 2).
 const MAGIC_2: i16 = 4;
-/// From this version on zstd is known (KIP-110).
+/// First version that supports zstd (KIP-110).
 const ZSTD: i16 = 10;
-/// What compressed batches may grow to in a conversion.
+/// Maximum decompressed size of the batches in one conversion.
 const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 
-/// Fetches in the form that a client of that version reads.
+/// Reads records in the format that `version` supports.
 ///
-/// What is converted may become nothing, where all of it is below the offset or is no record: then what follows
-/// is fetched, for the client would ask for the same offset for ever.
+/// Conversion can leave nothing, if the batches have only control records or records below the fetch offset.
+/// The next batches are then read, because the client would otherwise fetch the same offset forever.
 ///
 /// # Errors
-/// As [`Partition::fetch`]; UNSUPPORTED_COMPRESSION_TYPE for a topic with `compression.type=zstd`, or what
-/// converting meets.
+/// Those of [`Partition::fetch`], a conversion error, or UNSUPPORTED_COMPRESSION_TYPE for a topic with
+/// `compression.type=zstd`.
 pub fn fetch(
     version: i16,
     replica: &Partition,
@@ -34,7 +35,7 @@ pub fn fetch(
         let fetched = replica.fetch(from, limits)?;
         let is_zstd = version < ZSTD && stores_zstd(replica);
         if is_zstd && !fetched.records.is_empty() {
-            let message = "the topic's compression.type is zstd, which Fetch knows from version 10 on";
+            let message = "the topic's compression.type is zstd, which requires Fetch version 10 or later";
             return Err(PartitionError::new(index, ResponseError::UnsupportedCompressionType, message));
         }
         return Ok(fetched);
@@ -56,7 +57,7 @@ pub fn fetch(
     }
 }
 
-/// The offset behind the last batch.
+/// Returns the offset after the last batch.
 fn next_offset(index: i32, records: &Bytes) -> Result<i64, PartitionError> {
     let mut next = 0;
     for batch in Batches::new(records) {
@@ -65,7 +66,8 @@ fn next_offset(index: i32, records: &Bytes) -> Result<i64, PartitionError> {
     Ok(next)
 }
 
-/// A topic with this codec of its own: what a producer chose by itself, its consumers are taken to know.
+/// Returns whether the topic's config requires zstd. If only a producer chose zstd, its consumers are assumed
+/// to support it.
 fn stores_zstd(replica: &Partition) -> bool {
     replica.config().compression.is_some_and(|codec| codec.compression == Compression::Zstd)
 }

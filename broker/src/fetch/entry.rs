@@ -1,4 +1,4 @@
-//! One partition of a fetch: what the client wants, and what it was told last.
+//! One partition of a fetch session: its fetch position, and the offsets that were last sent to the client.
 
 use std::sync::{Arc, Weak};
 
@@ -10,60 +10,60 @@ use uuid::Uuid;
 
 use super::{Nearby, convert};
 
-/// How a request names a topic: by id from Fetch 13 on.
+/// How a request identifies a topic. From Fetch version 13 on, it uses the ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
-    /// Kafka's name.
+    /// By name.
     Name(Arc<str>),
-    /// The topic's id.
+    /// By ID.
     Id(Uuid),
 }
 
-/// What a client wants of one partition.
+/// The request's parameters for one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted {
-    /// First offset.
+    /// The fetch offset.
     pub offset: i64,
-    /// Most bytes.
+    /// Maximum number of bytes.
     pub max_bytes: usize,
     /// Leader epoch that the client knows, or -1.
     pub leader_epoch: i32,
-    /// Epoch of the last record that a follower has, or -1.
+    /// Leader epoch of the last record that the client fetched, or -1.
     pub last_fetched_epoch: i32,
 }
 
-/// What holds for all partitions of one request.
+/// The request's parameters for all partitions.
 #[derive(Clone, Debug)]
 pub struct Asking {
     /// Version of the request.
     pub version: i16,
-    /// How far it may read.
+    /// The offset up to which the client may read.
     pub reach: Reach,
-    /// Most bytes of all partitions together.
+    /// Maximum number of bytes for all partitions together.
     pub max_bytes: usize,
-    /// The answer ends once so many bytes of records are in memory.
+    /// Maximum number of record bytes that the response holds in memory.
     pub memory_bytes: usize,
-    /// Whether a follower may answer, too (KIP-392).
+    /// Whether a follower may serve the request (KIP-392).
     pub any_replica: bool,
-    /// The consumer's zone, where leaders send it to a replica there.
+    /// The consumer's zone, if it should be redirected to a replica there.
     pub nearby: Option<Nearby>,
-    /// Whether an answer without records still waits for those that are on their way from the bucket.
+    /// Whether an empty response still waits for reads from the bucket.
     pub waits_for_bucket: bool,
-    /// What the client may do.
+    /// The client's permissions.
     pub rights: Rights,
 }
 
-/// What one partition was found to have.
+/// The result of reading one partition.
 pub type Outcome = Result<Fetched, PartitionError>;
 
-/// Where changes of a partition are marked.
+/// The mailbox slot that is marked when a partition changes.
 #[derive(Clone, Copy)]
 pub(super) struct Watch<'a> {
     pub(super) mailbox: &'a Arc<Mailbox>,
     pub(super) slot: u32,
 }
 
-/// What a client knows of a partition; -1 for what it was not told.
+/// The offsets that were last sent to the client, or -1 if none were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Told {
     high_watermark: i64,
@@ -81,11 +81,11 @@ pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: Wanted,
-    /// Bytes that were found at the last look of this request.
+    /// Bytes that were available when the current request last checked.
     pub(super) found: usize,
     told: Told,
     watched: Option<Weak<Partition>>,
-    /// Whether the client may read it, once that is decided.
+    /// Cached result of authorizing the read.
     may_read: Option<bool>,
 }
 
@@ -100,17 +100,17 @@ impl Entry {
         FetchFrom { offset, leader_epoch, last_fetched_epoch, reach, any_replica }
     }
 
-    /// Whether nothing is decided on the client's right to read it.
+    /// Returns whether the read has not been authorized yet.
     pub(super) fn is_undecided(&self) -> bool {
         self.may_read.is_none()
     }
 
-    /// The client's rights have changed.
+    /// Discards the cached authorization, because the client's permissions changed.
     pub(super) fn undecide(&mut self) {
         self.may_read = None;
     }
 
-    /// The topic's name, if there is such a topic.
+    /// Returns the topic's name, or `None` for an unknown topic ID.
     pub(super) fn topic_name(&self, view: &View) -> Option<Arc<str>> {
         match &self.topic {
             TopicKey::Name(name) => Some(name.clone()),
@@ -118,7 +118,8 @@ impl Entry {
         }
     }
 
-    /// Decided once, until the client's rights change. A topic that is not there is not the client's, and found missing.
+    /// Authorizes the read, and caches the result until permissions change. An unknown topic ID passes here
+    /// and fails at the lookup.
     fn check_rights(&mut self, view: &View, rights: &Rights) -> Result<(), PartitionError> {
         if self.may_read.is_none()
             && let Some(topic) = self.topic_name(view)
@@ -128,7 +129,7 @@ impl Entry {
         if self.may_read == Some(false) { Err(PartitionError::unauthorized(self.index)) } else { Ok(()) }
     }
 
-    /// Has changes of the partition mark that slot, where they do not yet.
+    /// Registers the mailbox slot with the replica, unless it is registered already.
     pub(super) fn watch(&mut self, view: &View, watch: Watch<'_>) {
         if let Ok(replica) = self.replica(view) {
             self.watch_replica(&replica, watch);
@@ -150,7 +151,7 @@ impl Entry {
         }
     }
 
-    /// The replica, which is watched from now on.
+    /// Returns the replica, and registers `watch` with it.
     fn watched_replica(
         &mut self,
         view: &View,
@@ -163,7 +164,7 @@ impl Entry {
         Ok(replica)
     }
 
-    /// Reads what `limits` allow.
+    /// Reads records within `limits`.
     pub(super) fn read(
         &mut self,
         view: &View,
@@ -187,7 +188,8 @@ impl Entry {
         Ok(Fetched { aborted, ..found })
     }
 
-    /// How many bytes a read would find; with `exact` false, 1 may stand for any number of them.
+    /// Returns the number of bytes that a read would return. Unless `exact` is set, 1 may stand for any
+    /// positive number.
     pub(super) fn available(
         &mut self,
         view: &View,
@@ -207,11 +209,11 @@ impl Entry {
         Ok(usize::from(found.diverging.is_some() || from.offset < found.end))
     }
 
-    /// This broker's replica, by the names and ids of this moment.
+    /// Looks up this broker's replica in the current view.
     fn replica(&self, view: &View) -> Result<Arc<Partition>, PartitionError> {
-        let unknown = |code| PartitionError::new(self.index, code, "no such topic here");
+        let unknown = |code| PartitionError::new(self.index, code, "the topic does not exist");
         let topic = match &self.topic {
-            // What is hosted is known: the common case needs no look at the picture.
+            // A hosted partition is the common case, and needs no lookup in the metadata image.
             TopicKey::Id(id) => match view.hosted.partition(*id, self.index) {
                 Some(replica) => return Ok(replica.clone()),
                 None => view.image.topic_by_id(*id).ok_or_else(|| unknown(ResponseError::UnknownTopicId))?,
@@ -223,11 +225,11 @@ impl Entry {
         view.replica(topic, self.index)
     }
 
-    /// Notes what the client is told; answers whether that is news: records, an error, a diverging log, a replica
-    /// that is nearer, or other offsets than it was told last.
+    /// Records the offsets that the response reports. Returns whether the partition must be in an incremental
+    /// response: it has records, an error, a diverging epoch, a preferred read replica, or changed offsets.
     pub(super) fn tell(&mut self, outcome: &Outcome) -> bool {
         let Ok(found) = outcome else {
-            // Once the error has gone, everything is news.
+            // After an error, the next response must report all offsets again.
             self.told = Told::NOTHING;
             return true;
         };
@@ -245,7 +247,7 @@ impl Entry {
         news || !found.records.is_empty() || found.nearer.is_some()
     }
 
-    /// Whether the next look may find something without any change of the partition.
+    /// Returns whether the next read may return something even if the partition does not change.
     pub(super) fn has_more(&self, outcome: &Outcome) -> bool {
         outcome.as_ref().map_or(true, |found| found.diverging.is_some() || self.wanted.offset < found.end)
     }

@@ -1,4 +1,5 @@
-//! Consumers read from a replica in their own zone (KIP-392): the one that they name as `client.rack`, or else that of their address.
+//! Follower fetching (KIP-392): consumers read from a replica in their own zone. The zone comes from
+//! `client.rack`, or else from the client's address.
 
 use std::{sync::Arc, time::Instant};
 
@@ -8,15 +9,16 @@ use milena_net::Peer;
 use milena_node::node::Node;
 use milena_replicas::{Partition, PartitionError, View};
 
-/// The client libraries that need more than KIP-392 says.
+/// Client libraries that need special handling for follower fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Library {
-    /// Our own tools and mirrors. They read from leaders, in every release.
+    /// Milena's own tools and mirrors, which always read from leaders.
     Own,
-    /// Stays with a replica only while each answer names it, and then whatever error comes. librdkafka would drop the records of
-    /// such an answer.
+    /// Stays with a follower only while every response names it, and then ignores its errors. Other clients
+    /// must not get such responses: librdkafka would drop their records.
     KafkaPython,
-    /// Before 2.6: stays with a follower that says NOT_LEADER_OR_FOLLOWER, and asks it for offsets as if it led.
+    /// Versions before 2.6 stay with a follower that returns NOT_LEADER_OR_FOLLOWER, and send it ListOffsets
+    /// as if it were the leader.
     OldLibrdkafka,
     Other,
 }
@@ -40,22 +42,23 @@ impl Library {
     }
 }
 
-/// A consumer that is to read in its own zone.
+/// A consumer that should read from a replica in its own zone.
 #[derive(Clone, Debug)]
 pub struct Nearby {
     zone: Arc<str>,
     /// Whether this broker is in that zone.
     is_here: bool,
-    /// Its connection, where its address says the zone: it may not know how to follow.
+    /// The consumer's connection, if the zone was derived from its address. Such a client may ignore
+    /// redirects.
     unasked: Option<Arc<Peer>>,
-    /// Whether both `client.rack` and `replica.selector.class` have asked for this, as they have to in Kafka. Other consumers
-    /// would read from leaders there, and must lose nothing by it.
+    /// Whether both `client.rack` and `replica.selector.class` are set, as Kafka requires. Other consumers
+    /// would read from the leader in Kafka, so a redirect must never make things worse for them.
     is_chosen: bool,
     library: Library,
 }
 
 impl Nearby {
-    /// None for a consumer that reads from leaders. `rack`: its `client.rack`, which may be empty.
+    /// Returns `None` if the consumer reads from leaders. `rack` is its `client.rack`, which may be empty.
     pub fn of(node: &Node, peer: &Arc<Peer>, rack: &str) -> Option<Nearby> {
         let geography = node.geography();
         let knows_clients = geography.clients.read_nearby && !geography.clients.is_empty();
@@ -75,17 +78,18 @@ impl Nearby {
         Some(Nearby { is_here: geography.own.as_ref() == Some(&zone), zone, unasked, is_chosen, library })
     }
 
-    /// Whether each answer has to name this broker as the one to read from.
+    /// Returns whether every response must name this broker as the preferred read replica.
     pub fn needs_confirming(&self) -> bool {
         self.library == Library::KafkaPython && self.is_here
     }
 
-    /// Whether the consumer asks this broker where logs begin and end even where it follows, and would do so for ever.
+    /// Returns whether the consumer sends ListOffsets to this broker even if it is a follower, and would
+    /// retry there forever.
     pub fn asks_follower_for_offsets(&self) -> bool {
         self.library == Library::OldLibrdkafka && self.is_here
     }
 
-    /// The replica that the consumer is sent to instead of this one, if there is one.
+    /// Returns the replica to redirect the consumer to, if any.
     ///
     /// # Errors
     /// As [`Nearby::check_in_sync`].
@@ -120,12 +124,13 @@ impl Nearby {
         nearer().inspect(|_| referrals.add(partition, now))
     }
 
-    /// Sends the consumer back to the leader from a follower that has fallen behind, where it would wait for minutes.
+    /// Fails if this follower has fallen behind, which sends the consumer back to the leader. It would
+    /// otherwise stay here for minutes.
     pub(super) fn check_in_sync(&self, replica: &Partition) -> Result<(), PartitionError> {
         if self.is_chosen { Ok(()) } else { replica.check_in_sync() }
     }
 
-    /// Counts what the consumer has read from that replica.
+    /// Counts bytes that the consumer read in its own zone.
     pub(super) fn count(&self, replica: &Partition, bytes: usize) {
         if self.is_here && bytes > 0 {
             replica.traffic.count_fetched_nearby(bytes);
@@ -143,7 +148,7 @@ mod tests {
     use crate::testing::broker_info;
 
     #[test]
-    fn a_follower_of_an_older_release_gets_no_consumer_that_has_not_chosen_it() {
+    fn only_opted_in_consumers_are_redirected_to_an_older_release() {
         const FOLLOWER: &str = "1.00000002-0";
         let partition = leads(4);
         let state =

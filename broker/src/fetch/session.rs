@@ -1,4 +1,4 @@
-//! The partitions of one fetch, in the order in which they are looked at.
+//! The partitions of a fetch session, and the order in which they are read.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,71 +11,71 @@ use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
 
 use super::entry::{Asking, Entry, Outcome, TopicKey, Wanted, Watch};
 
-/// From this version on an answer holds one whole batch even where it is larger than the limits (KIP-74).
+/// First version whose response has at least one whole batch, even if it exceeds the limits (KIP-74).
 const FIRST_BATCH_WHOLE: i16 = 3;
 
-/// The partitions that a client fetches. Those that may have news are queued; one that gave records goes to the end of
-/// the queue, so that each has its turn where an answer cannot hold all.
+/// The partitions that a client fetches. Those that may have changed are queued. A partition that returned
+/// records moves to the back of the queue, so that none starves when a response cannot hold them all.
 #[derive(Debug, Default)]
 pub struct Session {
     slots: Vec<Slot>,
-    /// Slots that have a partition.
+    /// Number of occupied slots.
     live: usize,
     free: Vec<u32>,
-    /// Filled only for a session that is kept.
+    /// Index for incremental updates. It is filled only once the session is cached.
     by_partition: HashMap<(TopicKey, i32), u32>,
     queue: VecDeque<u32>,
     mailbox: Arc<Mailbox>,
     marked: Vec<u32>,
     /// Whether changes mark the mailbox.
     watching: bool,
-    /// Which decisions on the client's rights its entries have.
+    /// Version of the client's permissions on which the entries' cached authorizations are based.
     decided: Stamp,
 }
 
 #[derive(Debug)]
 struct Slot {
-    /// None: free, once it has left the queue.
+    /// `None` if the partition was removed. The slot is reused once it has left the queue.
     entry: Option<Entry>,
     queued: bool,
 }
 
-/// One look at the queue.
+/// The result of one pass over the queue.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// Of the first partitions of the queue, in its order.
+    /// Results for the partitions at the front of the queue, in order.
     outcomes: Vec<Outcome>,
-    /// Bytes of records.
+    /// Total record bytes.
     pub bytes: usize,
-    /// Whether there is an error or what else is answered at once.
+    /// Whether the response must be sent without waiting, for example because of an error.
     pub is_urgent: bool,
-    /// Whether some partition is read from the bucket.
+    /// Whether any partition is being read from the bucket.
     pub reads_bucket: bool,
 }
 
-/// What a client is told of one partition.
+/// The response for one partition.
 #[derive(Debug)]
 pub struct Answered {
     /// The topic, as the client named it.
     pub topic: TopicKey,
-    /// Number of the partition.
+    /// The partition index.
     pub index: i32,
-    /// What was found.
+    /// The result of the read.
     pub outcome: Outcome,
 }
 
 impl Session {
-    /// Number of partitions.
+    /// Returns the number of partitions.
     pub fn len(&self) -> usize {
         self.live
     }
 
-    /// What wakes a fetch of this session that waits.
+    /// Returns the mailbox that wakes a waiting fetch of this session.
     pub fn mailbox(&self) -> &Arc<Mailbox> {
         &self.mailbox
     }
 
-    /// Adds a partition that no one looks up later: for a request that names all its partitions.
+    /// Adds a partition of a full fetch, without indexing it. Returns its slot.
     pub fn push(&mut self, topic: TopicKey, index: i32, wanted: Wanted) -> u32 {
         let slot = Slot { entry: Some(Entry::new(topic, index, wanted)), queued: true };
         let number = match self.free.pop() {
@@ -91,7 +91,7 @@ impl Session {
         number
     }
 
-    /// Adds a partition, or changes what is wanted of one that is there.
+    /// Adds a partition, or updates its fetch parameters.
     pub fn put(&mut self, topic: TopicKey, index: i32, wanted: Wanted) {
         let key = (topic, index);
         let known = self.by_partition.get(&key).copied();
@@ -106,7 +106,7 @@ impl Session {
         self.by_partition.insert(key, number);
     }
 
-    /// Takes a partition out; one that is not there is no error.
+    /// Removes a partition, if it is in the session.
     pub fn remove(&mut self, topic: &TopicKey, index: i32) {
         let Some(number) = self.by_partition.remove(&(topic.clone(), index)) else { return };
         self.clear(number);
@@ -123,26 +123,26 @@ impl Session {
         }
     }
 
-    /// Makes it one that is kept: partitions can be found by name, and changes mark them.
+    /// Prepares the session for the cache: indexes its partitions and watches them for changes.
     pub fn keep(&mut self, view: &View) {
         let count = u32::try_from(self.slots.len()).unwrap_or(u32::MAX);
         self.by_partition.reserve(self.slots.len());
         for number in 0..count {
             let Some(entry) = self.entry_mut(number) else { continue };
             let key = (entry.topic.clone(), entry.index);
-            // Of two that are the same the last one counts.
+            // If a partition is listed twice, the last entry wins.
             if let Some(twice) = self.by_partition.insert(key, number) {
                 self.clear(twice);
             }
         }
         if !self.watching {
             self.watch_all(view);
-            // What happened before the watch began has marked nothing.
+            // Changes from before the watch started are not marked, so queue everything.
             (0..count).for_each(|number| self.enqueue(number));
         }
     }
 
-    /// Has changes mark all partitions from now on; what happened before needs another look.
+    /// Starts watching all partitions. The caller must read again to see earlier changes.
     pub fn watch_all(&mut self, view: &View) {
         self.watching = true;
         for (number, slot) in (0..).zip(&mut self.slots) {
@@ -152,12 +152,12 @@ impl Session {
         }
     }
 
-    /// Whether changes mark the mailbox.
+    /// Returns whether changes mark the mailbox.
     pub fn is_watching(&self) -> bool {
         self.watching
     }
 
-    /// Topics on which it is not decided whether the client may read them.
+    /// Returns the topics for which the read has not been authorized yet.
     pub fn undecided_topics(&self, view: &View, rights: &Rights) -> Vec<Arc<str>> {
         let all = self.decided != rights.stamp();
         let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
@@ -169,7 +169,8 @@ impl Session {
         topics
     }
 
-    /// Once rights have changed everything is decided anew, and what has no news is looked at, too.
+    /// If the client's permissions changed, queues all partitions to be authorized again, including idle
+    /// ones.
     fn follow_rights(&mut self, rights: &Rights) {
         let stamp = rights.stamp();
         if std::mem::replace(&mut self.decided, stamp) == stamp {
@@ -183,7 +184,7 @@ impl Session {
         }
     }
 
-    /// Reads what is queued. `all`: each partition is looked at, also those that no bytes are left for.
+    /// Reads the queued partitions. With `all`, it visits every one even after the byte limit is reached.
     pub fn read(&mut self, view: &View, asking: &Asking, all: bool) -> Round {
         self.follow_rights(&asking.rights);
         self.collect();
@@ -196,7 +197,8 @@ impl Session {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
-            // An old client with room for a larger batch than the broker's limit would never get past it.
+            // Return a whole batch to an old client that can take it. The broker's limit would otherwise
+            // block it forever.
             let takes_whole =
                 asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
@@ -212,7 +214,7 @@ impl Session {
             }
             round.bytes += entry.found;
             left = if in_memory < asking.memory_bytes { left.saturating_sub(entry.found) } else { 0 };
-            // To wait would bring no more into this answer.
+            // The response is full, so waiting would add nothing.
             round.is_urgent |= in_memory >= asking.memory_bytes;
             round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
             round.reads_bucket |= outcome.as_ref().is_ok_and(|found| found.is_from_bucket);
@@ -221,8 +223,9 @@ impl Session {
         round
     }
 
-    /// Looks at what was marked since the last look, without reading: how many bytes there are more than at that
-    /// look, none where something must be answered at once. With `exact` false, 1 may stand for any number.
+    /// Returns how many more bytes the marked partitions have than at the last check, without reading them.
+    /// Returns `None` if the response must be sent now. Unless `exact` is set, 1 may stand for any positive
+    /// number.
     pub fn look(&mut self, view: &View, asking: &Asking, exact: bool) -> Option<usize> {
         if self.decided != asking.rights.stamp() {
             return None;
@@ -239,10 +242,11 @@ impl Session {
         Some(more)
     }
 
-    /// Takes a round as answered, and gives what the client is to be told: all of it with `all`, else the news.
+    /// Records a round as sent, and returns the partitions for the response: every one with `all`, otherwise
+    /// those that changed.
     pub fn commit(&mut self, round: Round, all: bool) -> Vec<Answered> {
         let mut answers = Vec::new();
-        // Partitions that had to wait for bytes stay in front.
+        // Partitions that got no records because of the byte limit stay at the front.
         let mut starved = Vec::new();
         for outcome in round.outcomes {
             let Some(number) = self.queue.pop_front() else { break };
@@ -269,7 +273,7 @@ impl Session {
         answers
     }
 
-    /// Queues what was marked.
+    /// Queues the partitions that are marked in the mailbox.
     fn collect(&mut self) {
         let mut marked = std::mem::take(&mut self.marked);
         self.mailbox.take(&mut marked);
@@ -289,7 +293,7 @@ impl Session {
         }
     }
 
-    /// Lets partitions that were taken out leave the queue.
+    /// Drops removed partitions from the queue, and frees their slots.
     fn sweep(&mut self) {
         if self.slots.len() == self.free.len() + self.live {
             return;

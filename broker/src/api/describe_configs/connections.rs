@@ -1,4 +1,5 @@
-//! `milena.connections`: the clients that are connected to a broker, for users that may read the broker's settings.
+//! The virtual config `milena.connections`: a broker's client connections. It requires DescribeConfigs on the
+//! cluster.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -15,12 +16,12 @@ use super::{
 
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, BROKER, CONNECTIONS_SETTING)
 }
 
-/// The list, the oldest connection first.
+/// Lists the connections, oldest first.
 pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,

@@ -1,5 +1,4 @@
-//! `milena.deleted.topics`: the deleted topics that can be brought back, as JSON. It is a setting that can only be read, and that
-//! is told to those who ask a broker for it alone, of the topics that they may describe.
+//! The virtual config `milena.deleted.topics`: the soft-deleted topics that the client may describe.
 
 use kafka_protocol::{
     ResponseError,
@@ -21,29 +20,29 @@ use super::{
 };
 use crate::disks::sizes_of_deleted;
 
-/// The setting's name.
 const NAME: &str = "milena.deleted.topics";
 
-/// A topic that can be brought back.
+/// A soft-deleted topic.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row<'a> {
     name: &'a str,
     id: Uuid,
     partitions: i32,
-    /// When it was deleted, and when it goes for good.
+    /// Time of deletion.
     deleted: String,
+    /// Time at which the topic is deleted permanently.
     until: String,
-    /// What this broker has of it.
+    /// Size of its replicas on this broker.
     bytes: u64,
 }
 
-/// Whether that setting of a broker is asked for, and no other.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, BROKER, NAME)
 }
 
-/// The setting, with the topics that were deleted last first.
+/// Lists the soft-deleted topics, most recently deleted first.
 pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
@@ -53,7 +52,7 @@ pub async fn describe(
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     call.learn(describe, kind, view.image.away.values().map(|topic| topic.name())).await;
     let sizes = block_in_place(|| sizes_of_deleted(&call.node.dirs, &view)).map_err(|error| {
-        Refusal::new(ResponseError::KafkaStorageError, format!("Logs cannot be looked at: {error}"))
+        Refusal::new(ResponseError::KafkaStorageError, format!("Failed to read the log directories: {error}"))
     })?;
     let kept = deleted::kept_for(call.node.config().values.all());
     let until = |topic: &DeletedTopic| topic.deleted.0.checked_add(kept).unwrap_or(topic.deleted.0);
@@ -68,6 +67,6 @@ pub async fn describe(
         until: until(topic).to_string(),
         bytes: sizes.get(*id).copied().unwrap_or(0),
     });
-    let doc = "Deleted topics that can be brought back by CreateTopics with the setting milena.topic.id.";
+    let doc = "Soft-deleted topics. CreateTopics restores one if the config milena.topic.id is set.";
     Ok(json_list(call, NAME, doc, rows))
 }

@@ -1,5 +1,5 @@
-//! Lists for which Kafka's protocol has no request. Each is a read-only setting with JSON as its value, and a client gets it by
-//! asking for that setting alone.
+//! Virtual configs expose lists for which Kafka's protocol has no request. Each is a read-only config whose
+//! value is a JSON array, and is returned only if it is the sole key in the request.
 
 use kafka_protocol::{
     messages::{
@@ -12,19 +12,19 @@ use serde::Serialize;
 
 use super::{Call, DEFAULT_SOURCE};
 
-/// Type of the value, as clients know it.
+/// Kafka's code for the config type STRING.
 const STRING_CONFIG_TYPE: i8 = 2;
-/// Before this version of the answer a value has room for [`SHORT_VALUE_BYTES`].
+/// First response version whose strings can be longer than [`SHORT_VALUE_BYTES`].
 const LONG_VALUES_VERSION: i16 = 4;
 const SHORT_VALUE_BYTES: usize = 32_000;
 
-/// Whether the client asks for this setting, and for no other.
+/// Returns whether `name` is the only key in the request.
 pub fn is_asked_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     resource.resource_type == resource_type && matches!(keys, [key] if **key == *name)
 }
 
-/// The setting, with as many rows as the answer has room for. It has no synonym, which would repeat the list.
+/// Builds the config entry from as many rows as fit. It has no synonym, because that would repeat the list.
 pub fn json_list(
     call: &Call,
     name: &'static str,

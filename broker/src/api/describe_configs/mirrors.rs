@@ -1,4 +1,5 @@
-//! `milena.mirrors`: the KafkaMirrors with their status, for users that may read the broker's settings.
+//! The virtual config `milena.mirrors`: the KafkaMirrors and their status. It requires DescribeConfigs on the
+//! cluster.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -16,12 +17,12 @@ use super::{
 
 const MIRRORS_SETTING: &str = "milena.mirrors";
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, BROKER, MIRRORS_SETTING)
 }
 
-/// The list, by the mirrors' names.
+/// Lists the mirrors by name.
 pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
@@ -38,7 +39,7 @@ pub async fn describe(
     ))
 }
 
-/// The status, and of the spec what is no secret.
+/// Returns a mirror's status and the parts of its spec that are not secret.
 fn row(mirror: KafkaMirror) -> Value {
     let is_current =
         mirror.status.as_ref().is_some_and(|status| status.observed_generation == mirror.metadata.generation);

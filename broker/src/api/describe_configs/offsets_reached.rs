@@ -1,5 +1,5 @@
-//! `milena.offsets.reached`: since when a group stands at each of its offsets. The group's coordinator answers, and asks for the
-//! same rights as OffsetFetch does.
+//! The virtual config `milena.offsets.reached`: when a group first committed each of its current offsets. The
+//! group's coordinator serves it, with the same authorization as OffsetFetch.
 
 use kafka_protocol::{
     ResponseError,
@@ -19,12 +19,12 @@ use super::{
 
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
-/// The list, of the topics that the client may describe.
+/// Lists the offsets in the topics that the client may describe.
 pub async fn describe(
     call: &Call,
     coordinators: &Coordinators,
@@ -37,7 +37,7 @@ pub async fn describe(
     let offsets = coordinators.groups.with(group, |groups, _, _| groups.offsets_reached(group));
     let mut offsets = offsets.await.map_err(|error| {
         let code = ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::NotCoordinator);
-        Refusal::new(code, "This broker does not coordinate the group just now.")
+        Refusal::new(code, "This broker is not the group's coordinator.")
     })?;
     call.learn(describe, AclResourceType::Topic, offsets.iter().map(|(topic, ..)| topic.as_str())).await;
     offsets.retain(|(topic, ..)| call.would_allow(describe, AclResourceType::Topic, topic));

@@ -1,5 +1,5 @@
-//! `milena.mirror.source`: the id of the cluster with which a KafkaMirror keeps a topic in step. By it a mirror of that cluster
-//! sees that records would go round in a circle.
+//! The virtual config `milena.mirror.source`: the ID of the cluster that a topic is mirrored from. A mirror
+//! in that cluster reads it to detect a replication loop.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -14,14 +14,14 @@ use super::{
     json_list::{is_asked_alone, json_list},
 };
 
-/// Whether that setting of a topic is asked for, and no other.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, TOPIC, PEER_SETTING)
 }
 
-/// The setting: a list of that one id, or of none.
+/// Returns a list with the source cluster's ID, or an empty list if the topic has no active mirror.
 pub fn describe(call: &Call, image: &ClusterImage, topic: &Topic) -> Vec<DescribeConfigsResourceResult> {
     let origin = topic.origin.iter().filter(|_| active_mirror(image, topic).is_some());
-    let doc = "The cluster that the topic follows, or is written back to.";
+    let doc = "The cluster that the topic is mirrored from, or written back to.";
     json_list(call, PEER_SETTING, doc, origin.map(|origin| &*origin.cluster))
 }

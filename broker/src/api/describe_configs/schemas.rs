@@ -1,5 +1,5 @@
-//! `milena.schemas`: where this broker serves its schema registry to the client. It takes no right, as the brokers' addresses
-//! take none.
+//! The virtual config `milena.schemas`: the port of this broker's schema registry. Like broker addresses, it
+//! requires no permission.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -14,12 +14,12 @@ use super::{
 
 const SCHEMAS_SETTING: &str = "milena.schemas";
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, BROKER, SCHEMAS_SETTING)
 }
 
-/// One row, or none.
+/// Returns one row, or none if the registry is not served to this client's listener.
 pub fn describe(call: &Call) -> Vec<DescribeConfigsResourceResult> {
     let peer = call.peer();
     let row = crate::schemas::port(&call.node, &peer.listener.name).map(|port| {

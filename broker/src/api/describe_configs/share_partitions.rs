@@ -1,5 +1,6 @@
-//! `milena.share.partitions`: a share group's records in flight. Each broker tells what it knows, as the leader of a partition that
-//! consumers read or as its share coordinator, and asks for the same rights as DescribeShareGroupOffsets does.
+//! The virtual config `milena.share.partitions`: a share group's in-flight records. A broker reports the
+//! partitions that it leads or is the share coordinator of, with the same authorization as
+//! DescribeShareGroupOffsets.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -24,7 +25,7 @@ const SHARE_PARTITIONS_SETTING: &str = "milena.share.partitions";
 struct Row {
     topic: String,
     partition: i32,
-    /// Whether the leader tells. Its row counts where there are two.
+    /// Whether the row comes from the partition leader. It takes precedence over the share coordinator's row.
     live: bool,
     start_offset: i64,
     end_offset: i64,
@@ -40,12 +41,12 @@ struct Records {
     member: Option<String>,
 }
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
 }
 
-/// The list, of the topics that the client may describe.
+/// Lists the partitions of the topics that the client may describe.
 pub async fn describe(
     call: &Call,
     queues: &Queues,
@@ -70,7 +71,7 @@ pub async fn describe(
     call.learn(describe, AclResourceType::Topic, topics).await;
     rows.retain(|row| call.would_allow(describe, AclResourceType::Topic, &row.topic));
     let documentation =
-        "The records of each partition that are in flight: their state, and how often they were delivered.";
+        "The state and delivery count of the in-flight records of each partition.";
     Ok(json_list(call, SHARE_PARTITIONS_SETTING, documentation, rows.iter()))
 }
 

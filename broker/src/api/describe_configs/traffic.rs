@@ -1,4 +1,5 @@
-//! `milena.traffic`: bytes by application and topic, for users that may read the broker's settings.
+//! The virtual config `milena.traffic`: bytes by application and topic. It requires DescribeConfigs on the
+//! cluster.
 
 use kafka_protocol::messages::{
     describe_configs_request::DescribeConfigsResource,
@@ -16,12 +17,12 @@ use super::{
 
 const TRAFFIC_SETTING: &str = "milena.traffic";
 
-/// Whether the client asks for this list.
+/// Returns whether the request is for this virtual config.
 pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
     is_asked_alone(resource, BROKER, TRAFFIC_SETTING)
 }
 
-/// The list, the most bytes first. Topics that the user may not describe are not named.
+/// Lists the traffic, largest first. The names of topics that the client may not describe are hidden.
 pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,

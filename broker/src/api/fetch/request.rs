@@ -1,4 +1,4 @@
-//! One fetch request, within a session or with one of its own.
+//! The state of one fetch request, which either continues a cached session or has a temporary one.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use crate::{
     fetch::{Answered, Asking, Kept, Session, SessionCache, TopicKey, Wanted, next_epoch},
 };
 
-/// From this version on topics are named by id (KIP-516).
+/// First version that identifies topics by ID (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
-/// Epoch of a request that begins a session.
+/// Session epoch of a request that creates a session.
 const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a request that wants none, and ends the one that it names.
+/// Session epoch of a request that wants no session, and closes the one that it names.
 const FINAL_EPOCH: i32 = -1;
 
-/// A request that is being answered.
+/// A fetch request in progress.
 pub struct Fetch {
     of: Of,
-    /// Bytes found so far, once the request waits.
+    /// Bytes available so far. `None` before the first read.
     found: Option<usize>,
 }
 
 enum Of {
-    /// It names all its partitions. `keep`: it would like a session.
+    /// A full fetch, which lists all its partitions. `keep` is set if the client wants a session.
     Itself { session: Session, keep: bool },
-    /// A session, whose epoch is this as long as no other request has taken over.
+    /// An incremental fetch. The session keeps this epoch until a newer request replaces this one.
     Kept { session: Arc<Kept>, epoch: i32 },
 }
 
 impl Fetch {
-    /// Finds or makes the request's session, and notes in it what the request names.
+    /// Finds or creates the request's session, and updates it with the request's partitions.
     ///
     /// # Errors
     /// FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR.
@@ -49,7 +49,7 @@ impl Fetch {
             false => (0, FINAL_EPOCH),
         };
         let of = if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
-            // A request that names all its partitions ends the session that it names.
+            // A full fetch closes the session that it names.
             fetch_sessions.remove(id);
             let mut session = Session::default();
             each_wanted(request, by_id, |topic, index, wanted| {
@@ -62,7 +62,7 @@ impl Fetch {
         Ok(Fetch { of, found: None })
     }
 
-    /// What wakes this request while it waits.
+    /// Returns the mailbox that wakes this request while it waits.
     pub fn mailbox(&self) -> Arc<Mailbox> {
         match &self.of {
             Of::Itself { session, .. } => session.mailbox().clone(),
@@ -70,7 +70,7 @@ impl Fetch {
         }
     }
 
-    /// Topics of which the API server has to say whether the client may read them.
+    /// Returns the topics for which Kubernetes RBAC has not yet decided whether the client may read them.
     pub fn unknown_topics(&self, view: &View, rights: &Rights) -> Vec<Arc<str>> {
         if !rights.asks_kubernetes() {
             return Vec::new();
@@ -81,10 +81,11 @@ impl Fetch {
         }
     }
 
-    /// The answer, or none where too little is there and the request is to wait for its mailbox.
+    /// Reads the partitions. Returns `None` if too little data is available and the request should wait on
+    /// its mailbox.
     ///
     /// # Errors
-    /// INVALID_FETCH_SESSION_EPOCH where a newer request of the session has come.
+    /// INVALID_FETCH_SESSION_EPOCH if a newer request of the same session has arrived.
     pub fn look(
         &mut self,
         view: &View,
@@ -101,7 +102,7 @@ impl Fetch {
             Of::Kept { session, epoch } => {
                 let mut state = session.state();
                 if state.epoch != *epoch {
-                    // It may have taken a wake-up that was meant for the newer one.
+                    // This request may have consumed a wake-up that was meant for the newer one.
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
@@ -111,7 +112,7 @@ impl Fetch {
         }
     }
 
-    /// Ends the request; the id of its session from now on, or 0.
+    /// Finishes the request. Returns the session ID for the client's next request, or 0 for no session.
     pub fn end(self, call: &Call, fetch_sessions: &SessionCache, view: &View) -> i32 {
         match self.of {
             Of::Kept { session, .. } => session.id,
@@ -124,7 +125,7 @@ impl Fetch {
     }
 }
 
-/// A request of a session that there is.
+/// Applies an incremental fetch to its cached session.
 fn continue_session(
     fetch_sessions: &SessionCache,
     request: &FetchRequest,
@@ -150,7 +151,7 @@ fn continue_session(
     if !cache.touch(&kept, size, clock::now_ms()) {
         return Err(ResponseError::FetchSessionIdNotFound);
     }
-    // A request that still waits in this session has been given up by its client: it ends.
+    // If an older request still waits in this session, its client has abandoned it. Wake it so that it ends.
     session.mailbox().interrupt();
     state.epoch = next_epoch(request.session_epoch);
     let epoch = state.epoch;
@@ -158,11 +159,11 @@ fn continue_session(
     Ok(Of::Kept { session: kept, epoch })
 }
 
-/// How long a request may still wait, and for what.
+/// The conditions for responding to a fetch.
 struct AnswerWhen {
     min_bytes: usize,
     is_late: bool,
-    /// Whether the answer has every partition, news or not.
+    /// Whether the response includes partitions that have not changed.
     all: bool,
 }
 
@@ -191,7 +192,7 @@ fn look(
         if session.is_watching() {
             return None;
         }
-        // Watched only from now on: looked at once more before the wait.
+        // Read again after registering, so that an append in between is not missed.
         session.watch_all(view);
     }
 }

@@ -1,5 +1,5 @@
-//! `milena.mirror.NAME.serving`: the cut and the way back, for users that may change brokers' settings. It is no setting that is
-//! kept: it changes the KafkaMirror.
+//! The virtual config `milena.mirror.NAME.serving`, which starts a cutover or failback. The value is written
+//! to the KafkaMirror and is not stored as a config. It requires AlterConfigs on the cluster.
 
 use kafka_protocol::{ResponseError, messages::incremental_alter_configs_request::AlterConfigsResource};
 use milena_auth::acl::AclOperation;
@@ -11,7 +11,7 @@ use crate::api::{
     describe_configs::{BROKER, check_rights},
 };
 
-/// The mirror and the value, where that setting is set and no other.
+/// Returns the mirror's name and the value, if the request sets this key and no other.
 pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
     let [edit] = resource.configs.as_slice() else { return None };
     let mirror = edit.name.strip_prefix("milena.mirror.")?.strip_suffix(".serving")?;
@@ -19,7 +19,7 @@ pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
     is_set.then(|| (mirror, edit.value.as_deref().unwrap_or_default()))
 }
 
-/// Changes the KafkaMirror, and does not wait for its status.
+/// Updates the KafkaMirror, without waiting for its status to change.
 pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) -> Result<(), Refusal> {
     check_rights(call, AclOperation::AlterConfigs, BROKER, "").await?;
     let (serving, without_source) = match value {
@@ -27,7 +27,7 @@ pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) ->
         "Here" => (Serving::Here, false),
         "HereWithoutSource" => (Serving::Here, true),
         _ => {
-            let message = "A mirror's serving is Source, Here or HereWithoutSource.";
+            let message = "A mirror's serving must be Source, Here or HereWithoutSource.";
             return Err(Refusal::new(ResponseError::InvalidConfig, message));
         }
     };

@@ -1,6 +1,6 @@
-//! Batches that a KafkaMirror has the say on: they go to its source, or wait for the cut or the way back. A client's next
-//! request is not read before each has gone its way, which keeps their order. A batch that waits for a look at the
-//! schema registry comes this way, too.
+//! The slow path of Produce. It handles batches that are proxied to a mirror's source, that wait for a
+//! cutover or failback, or that need a refresh of the schema registry cache. To keep batches in order, the
+//! connection reads no further request until each of them is appended, rejected or sent.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -18,26 +18,27 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{Appended, Outcome, append, find, transactions};
 use crate::schemas::{Freshness, Schemas};
 
-/// Every request has so long, for producers that want no answer name no time; and no batch waits longer for the source.
+/// Minimum timeout of a request, because `acks=0` producers send none. Also the longest that a batch waits
+/// for an unavailable source.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
-/// What waits is looked at after these times, and at each change of the view.
+/// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
-/// What an old message set may decompress to.
+/// Maximum decompressed size of a legacy message set.
 const MAX_IN_MEMORY: usize = 100 << 20;
 
-/// The way that a batch takes now.
+/// The destination of a batch.
 enum Way {
     Here(Guard),
     Source(Passage),
 }
 
 impl Appended {
-    /// Whether [`Appended::divert`] has work to do.
+    /// Returns whether [`Appended::divert`] must be called.
     pub fn is_diverted(&self) -> bool {
         self.is_diverted
     }
 
-    /// Ends once each batch is appended, refused or on its way to the source.
+    /// Waits until each batch is appended, rejected, or sent to the mirror's source.
     pub async fn divert(
         &mut self,
         relay: &mut Relay,
@@ -79,7 +80,7 @@ impl Appended {
                     }
                     _ if now >= self.deadline => error(
                         ResponseError::RequestTimedOut,
-                        "writes wait while a KafkaMirror changes sides".into(),
+                        "writes are paused for the cutover or failback of a KafkaMirror".into(),
                     ),
                     _ => {
                         waiting.push(batch);
@@ -101,7 +102,7 @@ impl Appended {
         }
     }
 
-    /// Those that are proper records.
+    /// Returns the batches that need the slow path. Malformed ones get their error here.
     fn diverted_batches(&mut self) -> Vec<Outgoing> {
         let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
         let (mut batches, mut topics) = (Vec::new(), self.request.topics());
@@ -122,7 +123,7 @@ impl Appended {
         batches
     }
 
-    /// Appends or sends what may go now. The others come back, with the reason.
+    /// Appends or proxies the batches that can proceed. Returns the others, each with the reason.
     async fn dispatch(
         &mut self,
         batches: Vec<Outgoing>,
@@ -160,7 +161,7 @@ impl Appended {
                 transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
                 way,
             ) {
-                // The coordinator holds new transactions, or has not heard of the cut yet.
+                // The coordinator is holding back new transactions, or has not seen the cutover yet.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }
@@ -195,7 +196,7 @@ impl Appended {
                 Ok(passed) => {
                     self.passed.push(passed);
                     for Outgoing { place, replica, .. } in batches {
-                        let message = "the mirror's source has not taken the records in time";
+                        let message = "the mirror's source did not accept the records in time";
                         self.set_outcome(
                             place,
                             Err(PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)),
@@ -208,7 +209,7 @@ impl Appended {
         left
     }
 
-    /// Waits for what was passed on. Dropped before its end, it has lost nothing.
+    /// Waits for the results of the proxied batches. This method is cancel safe.
     pub(super) async fn come_back(&mut self) {
         while let Some(passed) = self.passed.last_mut() {
             if let Ok(Ok(outcomes)) = timeout_at(self.deadline, passed).await {
@@ -219,7 +220,8 @@ impl Appended {
     }
 }
 
-/// One batch that any broker can read. What a topic's settings allow is for the side to say that appends it.
+/// Validates the format of a batch, and up-converts a legacy message set. The cluster that appends the batch
+/// enforces the topic's limits.
 fn checked(records: Bytes, version: ProduceVersion) -> Result<(Bytes, BatchHeader), RecordsError> {
     let records = match magic_of(&records) {
         Some(magic) if magic < MAGIC_V2 && version.takes_message_sets() => {

@@ -1,4 +1,4 @@
-//! What a producer may do.
+//! Authorization of Produce requests.
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -9,7 +9,7 @@ use super::{super::Call, BY_TOPIC_ID};
 
 const WRITE: AclOperation = AclOperation::Write;
 
-/// Whether the API server has to be asked about any of a request's topics, or about its transactional id.
+/// Returns whether Kubernetes must be asked about one of the request's topics or its transactional ID.
 pub fn have_to_be_learnt(call: &Call, request: &ProduceRequest) -> bool {
     call.rights.asks_kubernetes() && {
         let (topics, id) = (topics(call, request), transactional_id(request));
@@ -18,7 +18,7 @@ pub fn have_to_be_learnt(call: &Call, request: &ProduceRequest) -> bool {
     }
 }
 
-/// Asks the API server.
+/// Fetches the request's permissions from Kubernetes.
 pub async fn learn(call: &Call, request: &ProduceRequest) {
     let topics = topics(call, request);
     call.learn(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str)).await;
@@ -43,7 +43,7 @@ fn topics(call: &Call, request: &ProduceRequest) -> Vec<String> {
     names
 }
 
-/// Whether the producer may write what belongs to a transaction, if it does.
+/// Checks that a producer that sends transactional records may use its transactional ID.
 ///
 /// # Errors
 /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED

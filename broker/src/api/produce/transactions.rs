@@ -1,5 +1,5 @@
-//! What is written within a transaction: its coordinator has to know of each partition, or the transaction would never end
-//! there.
+//! Transaction verification for Produce. The coordinator must know every partition that a transaction writes
+//! to; otherwise no marker would ever end the transaction there.
 
 use std::sync::Arc;
 
@@ -16,29 +16,30 @@ use milena_replicas::{Partition, PartitionError};
 
 use super::{super::Call, find, rights::transactional_id};
 
-/// From this version on the first write makes a partition part of the transaction (KIP-890).
+/// First version in which a write implicitly adds the partition to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;
-/// From this version on TRANSACTION_ABORTABLE is understood.
+/// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// Of no leader epoch: unless its transaction is open in the partition, the client is to come again. This broker may have begun to
-/// lead there after it had looked for what to ask the coordinator.
+/// Guard for a partition that was not verified with the coordinator. It matches no leader epoch, so the
+/// client must retry unless its transaction is already open in the partition. This covers a broker that
+/// became leader after it had collected the partitions to verify.
 const NOT_ASKED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
-/// What has to happen before anything is appended.
+/// The step that must precede a transactional append.
 pub enum Joins {
-    /// A coordinator is asked.
+    /// Consult the transaction coordinator.
     Asked {
         /// The partitions that the transaction has not written to yet.
         asked: Membership,
-        /// What the records of each partition of the request rest on; where it ends, [`guard`] holds.
+        /// The guard for each partition, in request order. Partitions beyond the end use [`guard`].
         guards: Vec<Guard>,
     },
-    /// A mirror decides when that is, and for which partitions.
+    /// Take the slow path, where a mirror decides when to consult the coordinator and for which partitions.
     Diverted,
 }
 
-/// Gathers the partitions that a coordinator is asked about.
+/// Collects the partitions to verify with the coordinator.
 #[derive(Default)]
 pub struct Asking {
     partitions: Topics,
@@ -46,7 +47,7 @@ pub struct Asking {
 }
 
 impl Asking {
-    /// Notes a batch that is to be appended here; answers what it rests on.
+    /// Records a batch that will be appended locally, and returns the guard for its append.
     pub fn note(
         &mut self,
         call: &Call,
@@ -67,8 +68,8 @@ impl Asking {
         if adds { Guard::Epoch } else { now }
     }
 
-    /// Notes a batch that goes to a mirror's source. That verifies for itself, but adds nothing; and the log here, which is
-    /// behind, does not tell which transaction is open.
+    /// Records a batch that is proxied to a mirror's source. The source verifies the partition but does not
+    /// add it to the transaction. The local log lags, so it cannot tell whether that is still needed.
     pub fn note_passed_on(&mut self, call: &Call, replica: &Partition, batch: &BatchHeader) {
         if batch.is_transactional() && call.head.api_version >= ADDS_PARTITIONS {
             self.add(replica, batch);
@@ -80,7 +81,7 @@ impl Asking {
         self.producer = Some(writer(batch));
     }
 
-    /// The question, if there is one.
+    /// Returns the request for the coordinator, or `None` if no partition needs one.
     pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
         Some(Membership {
@@ -92,7 +93,7 @@ impl Asking {
     }
 }
 
-/// What records rest on where no coordinator is asked.
+/// Returns the guard for partitions that are not verified with the coordinator.
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {
@@ -102,7 +103,8 @@ pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     }
 }
 
-/// The partitions of a request that its transaction has not written to yet; none for most requests.
+/// Returns the partitions that the request's transaction has not written to yet. For most requests there are
+/// none.
 pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
     if request.transactional_id.is_empty() {
         return None;
@@ -140,7 +142,7 @@ fn writer(header: &BatchHeader) -> Producer {
     Producer { id: header.producer_id, epoch: header.producer_epoch }
 }
 
-/// Why a partition may not be written to, as the client understands it.
+/// Converts the coordinator's error for a partition, if any, to one that the client understands.
 pub fn refusal(
     call: &Call,
     refused: &Codes,
@@ -150,7 +152,7 @@ pub fn refusal(
     refusal_of(call, refused, &topic.ok()?.name, index)
 }
 
-/// The same by the topic's name.
+/// Like [`refusal`], for a topic name.
 pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) -> Option<PartitionError> {
     if refused.is_empty() {
         return None;
@@ -168,16 +170,18 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
         Error::NotCoordinator,
     ]) || code == ResponseError::OperationNotAttempted.code()
     {
-        // Producers try again after that. The coordinator attempts nothing while another topic of the request is new to it.
+        // Producers retry this error. The coordinator returns OPERATION_NOT_ATTEMPTED if it does not know
+        // another topic of the request yet.
         ResponseError::NotEnoughReplicas
     } else {
         code.err()?
     };
-    Some(PartitionError::new(index, told, "the partition is not part of the transaction, as far as is known"))
+    Some(PartitionError::new(index, told, "the coordinator did not confirm that the partition is part of the transaction"))
 }
 
-/// An error of the log as the client understands it. Where each transaction has an epoch, no earlier one can have used its
-/// sequences: the log has forgotten a batch that is sent again. The end of the transaction gives the producer another epoch.
+/// Converts a log error to one that the client can recover from. With one epoch per transaction,
+/// UNKNOWN_PRODUCER_ID can only mean that the log has forgotten a batch that is being retried. Aborting the
+/// transaction gives the producer a new epoch.
 pub fn as_understood(call: &Call, error: PartitionError) -> PartitionError {
     let has_epoch = call.head.api_version >= ADDS_PARTITIONS;
     match error.code {

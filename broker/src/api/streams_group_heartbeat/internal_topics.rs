@@ -1,4 +1,5 @@
-//! Changelogs and repartition topics, which the broker makes with the rights of the member that finds them missing.
+//! Creates missing changelog and repartition topics, with the permissions of the member whose heartbeat needs
+//! them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,14 +21,15 @@ use tokio::time::timeout;
 
 use crate::api::{Call, create_topics, group_text::text};
 
-/// How long a heartbeat waits to tell why topics could not be made. They are made without it, too.
+/// Time that a heartbeat waits for creation errors to report. Creation continues in the background
+/// afterwards.
 const WAIT: Duration = Duration::from_secs(1);
-/// Reasons that a status names before it counts the rest.
+/// Maximum number of errors that a status lists. It counts the rest.
 const NAMED_FAILURES: usize = 3;
 /// Maximum number of topics that are created at a time. Each takes kilobytes of memory meanwhile.
 const CONCURRENT_CREATIONS: usize = 256;
 
-/// Makes the topics that a heartbeat's answer misses, and adds to its status what keeps them from being made.
+/// Creates the topics that the heartbeat found missing, and adds any errors to its status.
 pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbeat) {
     let topics = std::mem::take(&mut heartbeat.missing_topics);
     let status = heartbeat.status.iter_mut().find(|status| status.code == StatusCode::MissingInternalTopics);
@@ -48,7 +50,8 @@ pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbe
     }
 }
 
-/// Whether a heartbeat may go to a mirror's source, which makes missing topics with the mirror's rights.
+/// Returns whether the heartbeat may be proxied to a mirror's source. The source creates missing topics with
+/// the mirror's permissions, so the client's are checked here.
 pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &HeartbeatRequest) -> bool {
     let Some(topology) = &member.topology else { return true };
     if !mirrors.relay.follows_group(&member.group_id) {
@@ -62,7 +65,7 @@ pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &Hea
     forbidden(call, missing).await.is_empty()
 }
 
-/// Those of these topics that the client may not create.
+/// Returns the topics that the client may not create.
 async fn forbidden<'a>(call: &Call, mut names: Vec<&'a str>) -> Vec<&'a str> {
     let (create, kind) = (AclOperation::Create, AclResourceType::Topic);
     if names.is_empty() || call.may_on_cluster(create).await {
@@ -73,7 +76,7 @@ async fn forbidden<'a>(call: &Call, mut names: Vec<&'a str>) -> Vec<&'a str> {
     names
 }
 
-/// Returns each topic that is refused, with the reason.
+/// Creates the topics. Returns a message for each one that failed.
 async fn create_all(
     call: Call,
     mirrors: Arc<Mirrors>,
@@ -89,7 +92,8 @@ async fn create_all(
         }
         outcomes.extend(join_all(jobs).await);
     }
-    // No request waits for leaders here, and another member may have been faster.
+    // A timeout is expected, because this does not wait for leaders. Another member may have created the
+    // topic first.
     let harmless = [ResponseError::RequestTimedOut, ResponseError::TopicAlreadyExists];
     let mut failures = Vec::new();
     for (outcome, topic) in outcomes.into_iter().zip(&topics) {

@@ -1,4 +1,4 @@
-//! Between the messages and the coordinator's terms.
+//! Conversions between StreamsGroupHeartbeat messages and the coordinator's types.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::api::{
     group_text::{client_host, owned, text},
 };
 
-/// A client that says no rebalance timeout, for it has not changed.
+/// Rebalance timeout that a client sends if the timeout has not changed.
 const SAME_TIMEOUT: i32 = -1;
 
 pub fn request(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
@@ -86,7 +86,8 @@ fn pairs(pairs: &[asked::KeyValue]) -> Pairs {
     pairs.iter().map(|pair| (pair.key.to_string(), pair.value.to_string())).collect()
 }
 
-/// One more than a group can have is enough to be refused.
+/// Flattens task lists. It stops at one task over the limit, which is enough for the coordinator to reject
+/// the request.
 fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
     let tasks = lists.iter().flat_map(|list| {
         let subtopology: Arc<str> = list.subtopology_id.as_str().into();
@@ -97,7 +98,8 @@ fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
     tasks.take(MAX_TASKS + 1).collect()
 }
 
-/// The coordinator keeps them, so there is a limit. They only tell where a task is best placed.
+/// Converts task offsets. They are only placement hints and the coordinator stores them, so excess entries
+/// are dropped.
 fn offsets(list: &[asked::TaskOffset]) -> Result<TaskOffsets, Refusal> {
     let mut offsets = TaskOffsets::new();
     for asked::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {

@@ -21,7 +21,7 @@ fn admit(cache: &SessionCache, size: i32, now_ms: i64) -> i32 {
 }
 
 #[test]
-fn as_many_sessions_as_there_are_slots() {
+fn session_count_is_limited() {
     let cache = cache(10, 1_000);
     let ids: Vec<i32> = (0..10).map(|_| admit(&cache, 5, 0)).collect();
     assert!(ids.iter().all(|id| *id > 0 && cache.get(*id).is_some()));
@@ -49,7 +49,7 @@ fn partitions_of_all_sessions_are_limited() {
 }
 
 #[test]
-fn a_session_makes_room_that_is_idle_or_old_and_smaller() {
+fn idle_or_old_and_smaller_sessions_are_evicted() {
     let (young, old) = (MINUTES_3, 0);
     let now = MINUTES_3 + 1;
     let age = |size, id, created_ms, used_ms| Age { size, id, created_ms, used_ms };
@@ -66,17 +66,17 @@ fn a_session_makes_room_that_is_idle_or_old_and_smaller() {
 }
 
 #[test]
-fn epochs_go_round_without_the_special_ones() {
+fn epoch_wraps_to_one() {
     assert_eq!(next_epoch(0), 1);
     assert_eq!(next_epoch(i32::MAX), 1);
 }
 
 #[test]
-fn sessions_that_make_room_are_counted() {
+fn evictions_are_counted() {
     let evictions = Counter::default();
     let cache = SessionCache::new(CacheLimits { sessions: 1, partitions: 100 }, evictions.clone());
     let consumer = admit(&cache, 5, 0);
-    assert_eq!(admit(&cache, 500, 0), 0, "too many partitions: none goes for it");
+    assert_eq!(admit(&cache, 500, 0), 0, "a session above the partition limit evicts nothing");
     assert_eq!(evictions.get(), 0);
     assert!(admit(&cache, 6, 1 + MINUTES_3) > 0);
     assert!(cache.get(consumer).is_none());

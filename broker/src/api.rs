@@ -56,7 +56,6 @@ mod elect_leaders;
 mod endpoint;
 mod fetch;
 mod find_coordinator;
-mod group_text;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -74,7 +73,6 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operations;
 mod produce;
-mod refused;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod share_acknowledge;
@@ -85,6 +83,7 @@ mod share_groups;
 mod share_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
+mod strings;
 mod sync_group;
 mod table;
 mod throttle;
@@ -92,6 +91,7 @@ mod too_large;
 mod topology_description;
 mod transactions;
 mod txn_offset_commit;
+mod unauthorized;
 mod update_features;
 mod write_txn_markers;
 
@@ -219,26 +219,26 @@ impl Call {
     }
 
     /// Returns the client's current permissions, which can change while a request waits.
-    fn rights_now(&self) -> Rights {
+    fn current_permissions(&self) -> Rights {
         self.requester.rights(&self.node.authorizer)
     }
 
     /// Returns whether the client may perform `operation` on a resource. A denial is written to the audit
     /// log.
-    async fn may(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
-        self.learn(operation, kind, [name]).await;
+    async fn authorize(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
+        self.prefetch_permissions(operation, kind, [name]).await;
         self.is_allowed(operation, kind, name)
     }
 
     /// Returns whether the client may perform `operation` on the cluster. A denial is not audited, because a
     /// permission on the resource itself may still allow the request.
-    async fn may_on_cluster(&self, operation: AclOperation) -> bool {
-        self.learn(operation, AclResourceType::Cluster, [CLUSTER_NAME]).await;
+    async fn is_allowed_on_cluster(&self, operation: AclOperation) -> bool {
+        self.prefetch_permissions(operation, AclResourceType::Cluster, [CLUSTER_NAME]).await;
         self.would_allow(operation, AclResourceType::Cluster, CLUSTER_NAME)
     }
 
     /// Fetches the Kubernetes RBAC decisions for these resources, so that [`Call::is_allowed`] need not wait.
-    async fn learn<'a>(
+    async fn prefetch_permissions<'a>(
         &self,
         operation: AclOperation,
         kind: AclResourceType,
@@ -267,7 +267,7 @@ impl Call {
     }
 
     /// Writes a change that the client made to the audit log.
-    fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
+    fn audit_change(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
         let (principal, address) = (self.peer().principal.load(), self.peer().remote);
         self.node.trail.changed(&principal, address, operation, object, change);
     }
@@ -289,9 +289,9 @@ impl Call {
 
 /// APIs whose responses need little memory from the given version on, because they are small or are sent from
 /// files.
-const SMALL_ANSWERS: &[(ApiKey, i16)] = &[
+const SMALL_RESPONSES: &[(ApiKey, i16)] = &[
     (ApiKey::Produce, 0),
-    (ApiKey::Fetch, fetch::LEFT_IN_FILES),
+    (ApiKey::Fetch, fetch::UNCONVERTED_VERSION),
     (ApiKey::ListOffsets, 0),
     (ApiKey::ApiVersions, 0),
     (ApiKey::SaslHandshake, 0),
@@ -326,7 +326,7 @@ pub fn may_be_large(frame: &[u8]) -> bool {
     let Some([_, _, version @ ..]) = frame.first_chunk::<4>() else { return false };
     let (key, version) = (i16::from_be_bytes(*key), i16::from_be_bytes(*version));
     (frame.len() > LARGE_REQUEST_BYTES && key != ApiKey::Fetch as i16)
-        || !SMALL_ANSWERS.iter().any(|(small, from)| *small as i16 == key && version >= *from)
+        || !SMALL_RESPONSES.iter().any(|(small, from)| *small as i16 == key && version >= *from)
 }
 
 /// Upper limit for a request's timeout, because a waiting request holds memory.

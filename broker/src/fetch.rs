@@ -11,7 +11,7 @@ mod entry;
 mod nearby;
 mod session;
 
-pub use cache::{CacheLimits, Kept, SessionCache, next_epoch};
-pub use entry::{Asking, TopicKey, Wanted};
+pub use cache::{CacheLimits, CachedSession, SessionCache, next_epoch};
+pub use entry::{FetchParams, PartitionParams, TopicKey};
 pub use nearby::Nearby;
-pub use session::{Answered, Session};
+pub use session::{PartitionResponse, Session};

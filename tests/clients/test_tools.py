@@ -92,7 +92,7 @@ def test_the_log_level_of_one_module_changes_while_the_broker_runs(start_broker)
     host, port = broker.bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port))) as client:
         client.sendall(struct.pack(">ihhih", 10, 12, -1, 1, -1))  # Heartbeat, in no version that there is
-        broker.says("DEBUG", "request for an API or version that is not served")
+        broker.says("DEBUG", "unsupported API or version")
     loggers("--alter", "--delete-config", "milena_broker.api")
     assert "milena_broker.api=INFO" in loggers("--describe")
 

@@ -26,10 +26,10 @@ use milena_node::auth::bindings::{
     number_of, operation, operation_number, read,
 };
 
-use super::{Call, group_text::text, memory::ENTRY_BYTES};
+use super::{Call, memory::ENTRY_BYTES, strings::text};
 
 /// Maximum time to wait for a stored change to take effect on this broker.
-const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn is_off(call: &Call) -> bool {
     call.node.view().image.users.authorization.is_none()
@@ -48,7 +48,7 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
             .with_error_code(ResponseError::SecurityDisabled.code())
             .with_error_message(Some(text("No Authorizer is configured on the broker")));
     }
-    let asked = Asked {
+    let asked = AclFilterCodes {
         kind: request.resource_type_filter,
         name: request.resource_name_filter,
         pattern: request.pattern_type_filter,
@@ -68,8 +68,8 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
     let users = call.node.view().image.users.clone();
     let mut resources = BTreeMap::<(AclResourceType, String, AclPatternType), BTreeSet<Binding>>::new();
     let granted = call.node.authorizer.granted();
-    let is_asked = |binding: &Binding| filter.as_ref().is_some_and(|filter| filter.matches(binding));
-    for binding in all(&users).chain(granted).filter(is_asked) {
+    let is_requested = |binding: &Binding| filter.as_ref().is_some_and(|filter| filter.matches(binding));
+    for binding in all(&users).chain(granted).filter(is_requested) {
         let resource = (binding.kind, binding.name.clone(), binding.pattern);
         resources.entry(resource).or_default().insert(binding);
     }
@@ -124,7 +124,7 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
             return Err(no_authorizer());
         }
         caught_up.clone()?;
-        let asked = Asked {
+        let asked = AclFilterCodes {
             kind: filter.resource_type_filter,
             name: filter.resource_name_filter.clone(),
             pattern: filter.pattern_type_filter,
@@ -197,11 +197,11 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
             let operation = if add { AclOperation::Create } else { AclOperation::Delete };
             for Binding { kind, name, pattern, host, operation: what, permission, .. } in &bindings {
                 let rule = format!("{permission:?} {what:?} on {pattern:?} {kind:?} {name:?} from {host}");
-                call.changed(operation, format_args!("user/{user}"), Some(rule));
+                call.audit_change(operation, format_args!("user/{user}"), Some(rule));
             }
         }
         let shown = || {
-            call.node.wait_for(APPLIED_WITHIN, |view| {
+            call.node.wait_for(APPLY_TIMEOUT, |view| {
                 let now: BTreeSet<Binding> = all(&view.image.users).filter(|one| one.user == user).collect();
                 bindings.iter().all(|binding| now.contains(binding) == add).then_some(())
             })
@@ -218,7 +218,7 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
 }
 
 fn late() -> Refusal {
-    let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
+    let message = format!("the change was stored, but has not taken effect after {APPLY_TIMEOUT:?}");
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
@@ -227,7 +227,7 @@ fn no_authorizer() -> Refusal {
 }
 
 /// An ACL filter with the protocol's numeric codes.
-struct Asked {
+struct AclFilterCodes {
     kind: i8,
     name: Option<StrBytes>,
     pattern: i8,
@@ -237,7 +237,7 @@ struct Asked {
     permission: i8,
 }
 
-impl Asked {
+impl AclFilterCodes {
     /// Returns the parsed filter, or `None` if it cannot match any ACL.
     fn filter(self) -> Result<Option<Filter>, Refusal> {
         /// Returns `None` for the code that matches any value.

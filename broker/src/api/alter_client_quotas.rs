@@ -19,11 +19,11 @@ use milena_control::{
 use super::{
     Call,
     describe_client_quotas::{CLIENT_ID, USER},
-    group_text::text,
+    strings::text,
 };
 
 /// Maximum time to wait for a stored change to take effect on this broker.
-const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handles AlterClientQuotas.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
@@ -61,13 +61,13 @@ async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Resul
         format!("{}={}", quota.name(), value.map_or_else(String::new, |value| value.to_string()))
     };
     let change = changes.iter().map(value).collect::<Vec<_>>().join(", ");
-    call.changed(AclOperation::AlterConfigs, object, Some(change));
-    let in_force = call.node.wait_for(APPLIED_WITHIN, |view| {
+    call.audit_change(AclOperation::AlterConfigs, object, Some(change));
+    let in_force = call.node.wait_for(APPLY_TIMEOUT, |view| {
         let now = quotas::all(&view.image.users).remove(&entity).unwrap_or_default();
         changes.iter().all(|(quota, value)| quota.of(&now) == *value).then_some(())
     });
     in_force.await.ok_or_else(|| {
-        let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
+        let message = format!("the change was stored, but has not taken effect after {APPLY_TIMEOUT:?}");
         Refusal::new(ResponseError::RequestTimedOut, message)
     })
 }

@@ -11,7 +11,7 @@ use kafka_protocol::{
 use milena_control::{ConfigChanges, Refusal};
 use milena_mirror_io::Mirrors;
 
-use super::{Call, config_changes, config_changes::Subject};
+use super::{Call, config_changes, config_changes::CurrentConfig};
 
 /// Handles AlterConfigs.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {
@@ -37,7 +37,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest
     AlterConfigsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
-fn replaced(subject: &Subject<'_>, wanted: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
+fn replaced(subject: &CurrentConfig<'_>, wanted: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
     let mut changes: ConfigChanges = subject.set.keys().map(|name| (name.clone(), None)).collect();
     for setting in wanted {
         let Some(value) = &setting.value else {

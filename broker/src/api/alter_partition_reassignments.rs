@@ -55,7 +55,11 @@ async fn one(
         })
         .collect();
     if !moves.is_empty() {
-        call.changed(AclOperation::Alter, format_args!("topic/{}", &*topic.name), Some(moves.join(", ")));
+        call.audit_change(
+            AclOperation::Alter,
+            format_args!("topic/{}", &*topic.name),
+            Some(moves.join(", ")),
+        );
     }
     let answers = topic.partitions.iter().map(|partition| answer(partition.partition_index, &refused));
     ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(answers.collect())

@@ -18,10 +18,10 @@ use milena_auth::{
 use milena_control::{Refusal, Scope, cluster::Users};
 use milena_crds::credentials::{ScramCredential, UserCredentials};
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Maximum time to wait for a stored change to take effect on this broker.
-const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A user's new credential for one mechanism, or `None` to delete it.
 type Change = (ScramMechanism, Option<ScramCredential>);
@@ -73,13 +73,13 @@ async fn alter(call: &Call, user: &str, (mechanism, credential): Change) -> Resu
     call.node.control.alter_credentials(user, Box::new(edit)).await?;
     let done = if wanted.is_some() { "new" } else { "no" };
     let change = format!("{done} password for {}", mechanism.name());
-    call.changed(AclOperation::Alter, format_args!("user/{user}"), Some(change));
-    let in_force = call.node.wait_for(APPLIED_WITHIN, |view| {
+    call.audit_change(AclOperation::Alter, format_args!("user/{user}"), Some(change));
+    let in_force = call.node.wait_for(APPLY_TIMEOUT, |view| {
         let known = view.image.users.credentials.get(user);
         (known.and_then(|known| mechanism.of_user(known)) == wanted.as_ref()).then_some(())
     });
     in_force.await.ok_or_else(|| {
-        let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
+        let message = format!("the change was stored, but has not taken effect after {APPLY_TIMEOUT:?}");
         Refusal::new(ResponseError::RequestTimedOut, message)
     })
 }

@@ -107,6 +107,9 @@ fn level_named(name: &str) -> Result<LevelFilter, Refusal> {
     let found = LEVEL_NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.trim()));
     found.map(|(_, level)| *level).ok_or_else(|| {
         let known = LEVEL_NAMES.map(|(name, _)| name).join(", ");
-        Refusal::new(ResponseError::InvalidConfig, format!("'{name}' is not a log level. Use one of: {known}."))
+        Refusal::new(
+            ResponseError::InvalidConfig,
+            format!("'{name}' is not a log level. Use one of: {known}."),
+        )
     })
 }

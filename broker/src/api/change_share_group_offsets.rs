@@ -25,8 +25,8 @@ use uuid::Uuid;
 
 use super::{
     Call,
-    group_text::text,
     share_groups::{admit, explain},
+    strings::text,
 };
 
 /// Handles AlterShareGroupOffsets.
@@ -152,7 +152,7 @@ async fn delete_offsets(
 
 /// Looks up a topic, and checks that the client may read it.
 async fn find_topic(call: &Call, name: &str) -> Result<Topic, Error> {
-    if !call.may(AclOperation::Read, AclResourceType::Topic, name).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Topic, name).await {
         return Err(Error::TopicAuthorizationFailed);
     }
     let view = call.node.view();

@@ -17,14 +17,14 @@ use milena_node::trail::{object_of_brokers, shown};
 
 use super::{
     Call, broker_loggers,
-    describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_rights},
+    describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_broker_name, check_permissions},
 };
 
 /// Maximum time to wait for a stored change to take effect on this broker.
-const APPLIED_WITHIN: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The current config of the resource that is being changed.
-pub struct Subject<'a> {
+pub struct CurrentConfig<'a> {
     /// The keys that are set on the resource.
     pub set: &'a Config,
     /// Looks up the definition of a config key.
@@ -39,18 +39,18 @@ pub async fn apply(
     resource_type: i8,
     name: &str,
     validate_only: bool,
-    changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
+    changes: impl FnOnce(&CurrentConfig<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
     let refused = |message: String| Err(Refusal::new(ResponseError::InvalidRequest, message));
-    check_rights(call, AclOperation::AlterConfigs, resource_type, name).await?;
+    check_permissions(call, AclOperation::AlterConfigs, resource_type, name).await?;
     match resource_type {
-        TOPIC => match TopicPassage::open(mirrors, name, APPLIED_WITHIN).await? {
+        TOPIC => match TopicPassage::open(mirrors, name, APPLY_TIMEOUT).await? {
             Some(passage) => {
                 let changed = passage
-                    .alter(|set| changes(&Subject { set, find: topic_setting }), validate_only)
+                    .alter(|set| changes(&CurrentConfig { set, find: topic_setting }), validate_only)
                     .await?;
                 if !validate_only {
-                    call.changed(
+                    call.audit_change(
                         AclOperation::AlterConfigs,
                         format_args!("topic/{name}"),
                         Some(shown(&changed)),
@@ -64,10 +64,10 @@ pub async fn apply(
         GROUP => apply_to_group(call, name, validate_only, changes).await,
         BROKER_LOGGER => {
             check_broker_name(call, name)?;
-            let changes = changes(&Subject { set: &Config::new(), find: |_| None })?;
+            let changes = changes(&CurrentConfig { set: &Config::new(), find: |_| None })?;
             broker_loggers::alter(&changes, validate_only)?;
             if !validate_only {
-                call.changed(
+                call.audit_change(
                     AclOperation::AlterConfigs,
                     format_args!("broker-logger/{}", call.node.id),
                     Some(shown(&changes)),
@@ -85,15 +85,15 @@ async fn apply_to_topic(
     call: &Call,
     name: &str,
     validate_only: bool,
-    changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
+    changes: impl FnOnce(&CurrentConfig<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
     call.node.catch_up(Metadata::TopicConfig(name)).await?;
     let view = call.node.view();
     let topic = view.image.topic(name).ok_or_else(|| {
         Refusal::new(ResponseError::UnknownTopicOrPartition, format!("There is no topic '{name}'."))
     })?;
-    let mut changes = changes(&Subject { set: &topic.config, find: topic_setting })?;
-    forget_what_is_not_set(&topic.config, &mut changes);
+    let mut changes = changes(&CurrentConfig { set: &topic.config, find: topic_setting })?;
+    drop_redundant_deletions(&topic.config, &mut changes);
     settings::check_topic_config(&after(&topic.config, &changes)).map_err(invalid)?;
     milena_node::topics::check_tier_settings(
         &call.node,
@@ -108,11 +108,15 @@ async fn apply_to_topic(
         return Ok(());
     }
     call.node.control.alter_topic(&topic.name, changes.clone()).await?;
-    call.changed(AclOperation::AlterConfigs, format_args!("topic/{}", topic.name), Some(shown(&changes)));
+    call.audit_change(
+        AclOperation::AlterConfigs,
+        format_args!("topic/{}", topic.name),
+        Some(shown(&changes)),
+    );
     let id = topic.id;
-    let shown = call.node.wait_for(APPLIED_WITHIN, |view| {
-        is_made(&changes, &view.image.topic_by_id(id)?.config).then_some(())
-    });
+    let shown = call
+        .node
+        .wait_for(APPLY_TIMEOUT, |view| is_made(&changes, &view.image.topic_by_id(id)?.config).then_some(()));
     shown.await.ok_or_else(late)
 }
 
@@ -122,7 +126,7 @@ pub async fn apply_to_brokers(
     call: &Call,
     name: &str,
     validate_only: bool,
-    changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
+    changes: impl FnOnce(&CurrentConfig<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
     check_broker_name(call, name)?;
     let scope = if name.is_empty() { Scope::AllBrokers } else { Scope::OneBroker };
@@ -132,8 +136,8 @@ pub async fn apply_to_brokers(
         Scope::AllBrokers => layers.all.all(),
         Scope::OneBroker => layers.own.all(),
     };
-    let mut changes = changes(&Subject { set, find: broker_setting })?;
-    forget_what_is_not_set(set, &mut changes);
+    let mut changes = changes(&CurrentConfig { set, find: broker_setting })?;
+    drop_redundant_deletions(set, &mut changes);
     for (name, value) in &mut changes {
         if let Some(given) = value {
             let refused =
@@ -147,8 +151,8 @@ pub async fn apply_to_brokers(
     }
     let one = (scope == Scope::OneBroker).then_some(call.node.id);
     call.node.control.alter_brokers(one, changes.clone()).await?;
-    call.changed(AclOperation::AlterConfigs, object_of_brokers(one), Some(shown(&changes)));
-    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+    call.audit_change(AclOperation::AlterConfigs, object_of_brokers(one), Some(shown(&changes)));
+    let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
         let layers = call.node.config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };
         is_made(&changes, now.all()).then_some(())
@@ -161,7 +165,7 @@ async fn apply_to_group(
     call: &Call,
     name: &str,
     validate_only: bool,
-    changes: impl FnOnce(&Subject<'_>) -> Result<ConfigChanges, Refusal>,
+    changes: impl FnOnce(&CurrentConfig<'_>) -> Result<ConfigChanges, Refusal>,
 ) -> Result<(), Refusal> {
     let refused = |error: SettingError| Refusal::new(ResponseError::InvalidRequest, error.to_string());
     settings::check_group_id(name).map_err(refused)?;
@@ -169,8 +173,8 @@ async fn apply_to_group(
     let config = call.node.config();
     let mut groups = config.layers.groups.clone();
     let set = groups.remove(name).unwrap_or_default();
-    let mut changes = changes(&Subject { set: &set, find: group_setting })?;
-    forget_what_is_not_set(&set, &mut changes);
+    let mut changes = changes(&CurrentConfig { set: &set, find: group_setting })?;
+    drop_redundant_deletions(&set, &mut changes);
     let after = after(&set, &changes);
     settings::check_group_config(&after, config.values.all()).map_err(invalid)?;
     if validate_only || is_made(&changes, &set) {
@@ -188,8 +192,8 @@ async fn apply_to_group(
         });
     }
     call.node.control.alter_group(name, changes.clone()).await?;
-    call.changed(AclOperation::AlterConfigs, format_args!("group/{name}"), Some(shown(&changes)));
-    let in_force = call.node.wait_for(APPLIED_WITHIN, |_| {
+    call.audit_change(AclOperation::AlterConfigs, format_args!("group/{name}"), Some(shown(&changes)));
+    let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
         let layers = call.node.config().layers.clone();
         is_made(&changes, layers.groups.get(name).unwrap_or(&Config::new())).then_some(())
     });
@@ -198,7 +202,7 @@ async fn apply_to_group(
 
 /// Drops deletions of keys that are not set, even unknown keys. Tools that copy topics from another cluster
 /// delete every key that has its default value there.
-fn forget_what_is_not_set(set: &Config, changes: &mut ConfigChanges) {
+fn drop_redundant_deletions(set: &Config, changes: &mut ConfigChanges) {
     changes.retain(|name, value| value.is_some() || set.contains_key(name));
 }
 
@@ -212,7 +216,7 @@ fn invalid(error: SettingError) -> Refusal {
 }
 
 fn late() -> Refusal {
-    let message = format!("the change was stored, but has not taken effect after {APPLIED_WITHIN:?}");
+    let message = format!("the change was stored, but has not taken effect after {APPLY_TIMEOUT:?}");
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 

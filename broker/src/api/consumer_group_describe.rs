@@ -21,9 +21,8 @@ use milena_node::coordinators::Coordinators;
 use uuid::Uuid;
 
 use super::{
-    Call,
-    group_text::{nullable, text},
-    operations,
+    Call, operations,
+    strings::{nullable, text},
 };
 
 /// Member types, reported from version 1 on (KIP-1099).
@@ -61,7 +60,7 @@ async fn hide(call: &Call, group: DescribedGroup) -> DescribedGroup {
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, topics.iter().copied()).await;
+    call.prefetch_permissions(describe, kind, topics.iter().copied()).await;
     if topics.iter().all(|topic| call.is_allowed(describe, kind, topic)) {
         return group;
     }
@@ -78,7 +77,7 @@ async fn describe(
     mirrors: &Mirrors,
     group_id: GroupId,
 ) -> DescribedGroup {
-    if !call.may(AclOperation::Describe, AclResourceType::Group, &group_id).await {
+    if !call.authorize(AclOperation::Describe, AclResourceType::Group, &group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
     }

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{
     Call,
-    group_text::{client_host, owned, text},
+    strings::{client_host, owned, text},
 };
 
 /// First version in which members generate their own IDs.
@@ -57,7 +57,7 @@ async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<H
             "not all brokers of this cluster support the consumer protocol yet; set group.protocol=classic";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
-    check_rights(call, request).await?;
+    check_permissions(call, request).await?;
     translate(call, request.clone())
 }
 
@@ -77,14 +77,14 @@ async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatReques
     }
 }
 
-async fn check_rights(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
+async fn check_permissions(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
     let refuse = |error, message: &str| Err(Refusal { error, message: message.to_owned() });
-    if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return refuse(Error::GroupAuthorizationFailed, "Group authorization failed.");
     }
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let topics = || request.subscribed_topic_names.iter().flatten().map(|name| name.as_str());
-    call.learn(describe, kind, topics()).await;
+    call.prefetch_permissions(describe, kind, topics()).await;
     if topics().all(|topic| call.is_allowed(describe, kind, topic)) {
         return Ok(());
     }

@@ -44,7 +44,7 @@ async fn grow(
     validate_only: bool,
     wait: Duration,
 ) -> Result<(), Refusal> {
-    if !call.may(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
+    if !call.authorize(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
         return Err(unauthorized(AclResourceType::Topic));
     }
     call.node.catch_up(Scope::Topics).await?;
@@ -68,14 +68,14 @@ async fn grow(
             None => Ok(()),
         };
     }
-    call.pay_for_partitions(asked.count.saturating_sub(topic.partition_count()))?;
+    call.record_partition_mutations(asked.count.saturating_sub(topic.partition_count()))?;
     let grown = match passage {
         Some(passage) => passage.grow(asked.count, false).await,
         None => topics::grow(&call.node, topic, asked.count, assignment, wait).await,
     };
     if is_made(&grown) {
         let change = format!("{} partitions", asked.count);
-        call.changed(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));
+        call.audit_change(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));
     }
     grown
 }

@@ -63,7 +63,7 @@ async fn one(
 ) -> CreatableTopicResult {
     let answer = CreatableTopicResult::default().with_name(topic.name.clone());
     let (kind, name) = (AclResourceType::Topic, topic.name.as_str());
-    call.learn(AclOperation::DescribeConfigs, kind, [name]).await;
+    call.prefetch_permissions(AclOperation::DescribeConfigs, kind, [name]).await;
     let configs_error = match call.would_allow(AclOperation::DescribeConfigs, kind, name) {
         true => 0,
         false => ResponseError::TopicAuthorizationFailed.code(),
@@ -105,7 +105,7 @@ pub async fn create(
         return Err(Refusal::new(ResponseError::InvalidRequest, message));
     }
     let (operation, kind) = (AclOperation::Create, AclResourceType::Topic);
-    if !call.may_on_cluster(operation).await && !call.may(operation, kind, &topic.name).await {
+    if !call.is_allowed_on_cluster(operation).await && !call.authorize(operation, kind, &topic.name).await {
         return Err(unauthorized(kind));
     }
     let asked = asked(topic)?;
@@ -113,25 +113,25 @@ pub async fn create(
     let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
     let checked = match Wanted::of(&asked)? {
         None => match TopicPassage::open(mirrors, &asked.name, wait).await? {
-            Some(passage) => return pass_on(call, &passage, (topic, asked), validate_only).await,
+            Some(passage) => return create_at_source(call, &passage, (topic, asked), validate_only).await,
             None => topics::check_new(&call.node, asked)?,
         },
-        Some(wanted) => bring_back(call, &asked.name, wanted).await?,
+        Some(wanted) => check_restore(call, &asked.name, wanted).await?,
     };
     if validate_only {
         return Ok((checked, None));
     }
-    call.pay_for_partitions(checked.partitions)?;
+    call.record_partition_mutations(checked.partitions)?;
     let made = topics::create(&call.node, checked.clone(), wait).await;
     if is_made(&made) {
         let change = format!("{} partitions", checked.partitions);
-        call.changed(operation, format_args!("topic/{}", checked.name), Some(change));
+        call.audit_change(operation, format_args!("topic/{}", checked.name), Some(change));
     }
     Ok((checked, Some(made?)))
 }
 
 /// Proxies the creation to a mirror's source cluster, which validates the request by its own rules.
-async fn pass_on(
+async fn create_at_source(
     call: &Call,
     passage: &TopicPassage,
     (topic, asked): (&CreatableTopic, TopicRequest),
@@ -139,13 +139,13 @@ async fn pass_on(
 ) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {
     let mut partitions = asked.partitions.unwrap_or(call.node.config().num_partitions);
     if !validate_only {
-        call.pay_for_partitions(partitions.max(1))?;
+        call.record_partition_mutations(partitions.max(1))?;
     }
     let (made, mut config) = (passage.create(topic, validate_only).await?, asked.config);
     if let Some(made) = &made {
         (partitions, config) = (made.partition_count(), made.config.clone());
         let change = format!("{partitions} partitions");
-        call.changed(AclOperation::Create, format_args!("topic/{}", made.name), Some(change));
+        call.audit_change(AclOperation::Create, format_args!("topic/{}", made.name), Some(change));
     }
     let (name, replicas, assignment) = (asked.name, asked.replicas.map(i32::from), Default::default());
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
@@ -153,20 +153,22 @@ async fn pass_on(
 
 /// Authorizes and validates restoring a soft-deleted topic. A new name needs Read on the old one, because it
 /// exposes the records. Replacing an existing topic needs Delete.
-async fn bring_back(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
+async fn check_restore(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;
     let former = wanted.former_name(&call.node).ok_or_else(|| wanted.missing())?;
-    if !call.may(AclOperation::Describe, kind, &former).await {
+    if !call.authorize(AclOperation::Describe, kind, &former).await {
         return Err(wanted.missing());
     }
-    if former != name && !call.may(AclOperation::Read, kind, &former).await {
+    if former != name && !call.authorize(AclOperation::Read, kind, &former).await {
         let message =
             format!("Restoring topic '{former}' under another name requires Read permission on it.");
         return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, message));
     }
     let delete = AclOperation::Delete;
-    if wanted.replaces.is_some() && !call.may_on_cluster(delete).await && !call.may(delete, kind, name).await
+    if wanted.replaces.is_some()
+        && !call.is_allowed_on_cluster(delete).await
+        && !call.authorize(delete, kind, name).await
     {
         return Err(unauthorized(kind));
     }

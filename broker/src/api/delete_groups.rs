@@ -8,7 +8,7 @@ use milena_coordinators::groups::{Error, Response};
 use milena_mirror_io::{Mirrors, coordinators::group_outcome};
 use milena_node::coordinators::{Coordinators, show_topics};
 
-use super::{Call, group_text::code};
+use super::{Call, strings::code};
 
 /// Handles DeleteGroups.
 pub async fn handle(
@@ -31,7 +31,7 @@ async fn delete(
     mirrors: &Mirrors,
     group_id: &str,
 ) -> Result<(), Error> {
-    if !call.may(AclOperation::Delete, AclResourceType::Group, group_id).await {
+    if !call.authorize(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
     // Requests for share groups are never proxied to a mirror's source.

@@ -19,13 +19,13 @@ use tokio::time::{Instant, sleep};
 use super::{Call, request_wait};
 
 /// Interval between checks of the followers' log start offsets.
-const LOOKS: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Handles DeleteRecords.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
-    call.learn(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    call.prefetch_permissions(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
     let _ = call
         .node
@@ -59,7 +59,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         let deleted: Vec<String> =
             deleted.map(|(_, replica, start)| format!("{} before {start}", replica.name())).collect();
         if !deleted.is_empty() {
-            call.changed(operation, format_args!("topic/{}", &*topic.name), Some(deleted.join(", ")));
+            call.audit_change(operation, format_args!("topic/{}", &*topic.name), Some(deleted.join(", ")));
         }
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
@@ -72,7 +72,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         if hopeless || Instant::now() >= until {
             break;
         }
-        sleep(LOOKS).await;
+        sleep(POLL_INTERVAL).await;
     }
     for ((topic, partition), replica, _) in waits {
         let result = topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition));
@@ -100,7 +100,10 @@ async fn delete(
         return refuse(ResponseError::UnknownTopicOrPartition, "the topic does not exist");
     };
     if topic.is_internal() {
-        return refuse(ResponseError::InvalidTopicException, "records of an internal topic cannot be deleted");
+        return refuse(
+            ResponseError::InvalidTopicException,
+            "records of an internal topic cannot be deleted",
+        );
     }
     let replica = view.replica(topic, index)?;
     if !replica.config().deletes_records() {

@@ -75,7 +75,7 @@ async fn one(
         let message = "Topic deletion is disabled: delete.topic.enable is false.";
         return refused(answer, Refusal::new(ResponseError::TopicDeletionDisabled, message));
     }
-    if let Err(refusal) = call.pay_for_partitions(topic.partition_count()) {
+    if let Err(refusal) = call.record_partition_mutations(topic.partition_count()) {
         return refused(answer, refusal);
     }
     let deleted = match TopicPassage::open(mirrors, &topic.name, wait).await {
@@ -84,7 +84,7 @@ async fn one(
         Err(refusal) => return refused(answer, refusal),
     };
     if is_made(&deleted) {
-        call.changed(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
+        call.audit_change(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
     }
     match deleted {
         Ok(()) => answer,
@@ -94,12 +94,12 @@ async fn one(
 
 /// Returns whether the client may describe the topic, and whether it may delete it.
 async fn rights(call: &Call, topic: &str) -> (bool, bool) {
-    if call.may_on_cluster(AclOperation::Delete).await {
+    if call.is_allowed_on_cluster(AclOperation::Delete).await {
         return (true, true);
     }
     let kind = AclResourceType::Topic;
-    let may_delete = call.may(AclOperation::Delete, kind, topic).await;
-    call.learn(AclOperation::Describe, kind, [topic]).await;
+    let may_delete = call.authorize(AclOperation::Delete, kind, topic).await;
+    call.prefetch_permissions(AclOperation::Describe, kind, [topic]).await;
     (call.would_allow(AclOperation::Describe, kind, topic), may_delete)
 }
 

@@ -14,7 +14,7 @@ use milena_control::{
     quotas::{Quota, QuotaEntity, Whose},
 };
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Entity type of user quotas.
 pub const USER: &str = "user";
@@ -30,7 +30,7 @@ const SPECIFIED: i8 = 2;
 
 /// A quota filter. For each entity type, `None` means unspecified and `Some(None)` matches any name.
 #[derive(Default)]
-struct Wanted {
+struct QuotaFilter {
     user: Option<Option<Whose>>,
     client: Option<Option<Whose>>,
     ip: bool,
@@ -70,9 +70,9 @@ fn described(entity: QuotaEntity) -> Vec<EntityData> {
     one(USER, entity.user).into_iter().chain(one(CLIENT_ID, entity.client)).collect()
 }
 
-fn wanted(components: &[ComponentData]) -> Result<Wanted, Refusal> {
+fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
     let invalid = |message: String| Err(Refusal::new(ResponseError::InvalidRequest, message));
-    let mut wanted = Wanted::default();
+    let mut wanted = QuotaFilter::default();
     for component in components {
         let kind = &*component.entity_type;
         let whose = match (component.match_type, &component._match) {
@@ -80,7 +80,9 @@ fn wanted(components: &[ComponentData]) -> Result<Wanted, Refusal> {
             (DEFAULT, None) => Some(Whose::Others),
             (SPECIFIED, None) => None,
             (EXACT | DEFAULT | SPECIFIED, _) => {
-                return invalid(format!("The name given for entity type {kind} is not valid for its match type"));
+                return invalid(format!(
+                    "The name given for entity type {kind} is not valid for its match type"
+                ));
             }
             (other, _) => return invalid(format!("Unknown match type {other}")),
         };
@@ -101,7 +103,7 @@ fn wanted(components: &[ComponentData]) -> Result<Wanted, Refusal> {
     Ok(wanted)
 }
 
-impl Wanted {
+impl QuotaFilter {
     /// Returns whether the filter matches `entity`. If `strict`, the entity must not have types that the
     /// filter omits.
     fn fits(&self, entity: &QuotaEntity, strict: bool) -> bool {

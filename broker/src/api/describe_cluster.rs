@@ -45,7 +45,7 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;
     let mut response = DescribeClusterResponse::default();
     if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG)
-        && call.may_on_cluster(AclOperation::Describe).await
+        && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
         let conditions: Vec<BrokerCondition> =
             call.node.object_storage.get().and_then(|storage| storage.condition()).into_iter().collect();

@@ -72,23 +72,23 @@ pub async fn handle(
         let answer = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        let described = if deleted_topics::is_asked(&resource) {
+        let described = if deleted_topics::is_requested(&resource) {
             deleted_topics::describe(call, &resource).await
-        } else if connections::is_asked(&resource) {
+        } else if connections::is_requested(&resource) {
             connections::describe(call, &resource).await
-        } else if traffic::is_asked(&resource) {
+        } else if traffic::is_requested(&resource) {
             traffic::describe(call, &resource).await
-        } else if mirrors::is_asked(&resource) {
+        } else if mirrors::is_requested(&resource) {
             mirrors::describe(call, &resource).await
-        } else if schemas::is_asked(&resource) {
+        } else if schemas::is_requested(&resource) {
             Ok(schemas::describe(call))
-        } else if share_partitions::is_asked(&resource) {
+        } else if share_partitions::is_requested(&resource) {
             share_partitions::describe(call, queues, &resource).await
-        } else if offsets_reached::is_asked(&resource) {
+        } else if offsets_reached::is_requested(&resource) {
             offsets_reached::describe(call, coordinators, &resource).await
         } else {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
-            let may = check_rights(call, AclOperation::DescribeConfigs, kind, name).await;
+            let may = check_permissions(call, AclOperation::DescribeConfigs, kind, name).await;
             may.and_then(|()| describe(call, &resource, &caught_up))
         };
         results.push(match described {
@@ -99,7 +99,7 @@ pub async fn handle(
                 if !call.memory.grow(configs.iter().map(memory_bytes).sum()) {
                     break;
                 }
-                configs.retain(|config| is_asked(&resource, &config.name));
+                configs.retain(|config| is_requested(&resource, &config.name));
                 answer.with_configs(configs)
             }
             Err(refusal) => answer
@@ -114,21 +114,24 @@ pub async fn handle(
 ///
 /// # Errors
 /// The authorization error for that resource type.
-pub async fn check_rights(
+pub async fn check_permissions(
     call: &Call,
     operation: AclOperation,
     resource_type: i8,
     name: &str,
 ) -> Result<(), Refusal> {
     let (kind, may) = match resource_type {
-        TOPIC => (AclResourceType::Topic, call.may(operation, AclResourceType::Topic, name).await),
-        GROUP => (AclResourceType::Group, call.may(operation, AclResourceType::Group, name).await),
-        _ => (AclResourceType::Cluster, call.may(operation, AclResourceType::Cluster, CLUSTER_NAME).await),
+        TOPIC => (AclResourceType::Topic, call.authorize(operation, AclResourceType::Topic, name).await),
+        GROUP => (AclResourceType::Group, call.authorize(operation, AclResourceType::Group, name).await),
+        _ => (
+            AclResourceType::Cluster,
+            call.authorize(operation, AclResourceType::Cluster, CLUSTER_NAME).await,
+        ),
     };
     if may { Ok(()) } else { Err(unauthorized(kind)) }
 }
 
-fn is_asked(resource: &DescribeConfigsResource, name: &StrBytes) -> bool {
+fn is_requested(resource: &DescribeConfigsResource, name: &StrBytes) -> bool {
     match &resource.configuration_keys {
         Some(keys) if !keys.is_empty() => keys.contains(name),
         _ => true,
@@ -172,7 +175,7 @@ fn describe(
                 let message = format!("There is no topic '{name}'.");
                 return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
             };
-            if peer_cluster::is_asked(resource) {
+            if peer_cluster::is_requested(resource) {
                 return Ok(peer_cluster::describe(call, &view.image, topic));
             }
             Ok(topic_settings(&call.node.config(), &topic.config, &topic.partitions))

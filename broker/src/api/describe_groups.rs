@@ -17,13 +17,13 @@ use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,
-    group_text::{nullable, text},
     memory::ENTRY_BYTES,
     operations,
+    strings::{nullable, text},
 };
 
 /// First version that reports a missing group as an error (KIP-1043).
-const TELLS_NOT_FOUND: i16 = 6;
+const REPORTS_NOT_FOUND: i16 = 6;
 
 /// Handles DescribeGroups.
 pub async fn handle(
@@ -57,7 +57,7 @@ async fn describe(
     mirrors: &Mirrors,
     group_id: GroupId,
 ) -> DescribedGroup {
-    if !call.may(AclOperation::Describe, AclResourceType::Group, &group_id).await {
+    if !call.authorize(AclOperation::Describe, AclResourceType::Group, &group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
     }
@@ -73,7 +73,7 @@ async fn describe(
         .await;
     match found {
         Ok(Ok(group)) => described(group),
-        Ok(Err(kind)) if call.head.api_version >= TELLS_NOT_FOUND => {
+        Ok(Err(kind)) if call.head.api_version >= REPORTS_NOT_FOUND => {
             let what = if kind.is_some() { "is not a classic group" } else { "not found" };
             DescribedGroup::default()
                 .with_error_code(Error::GroupIdNotFound.code())

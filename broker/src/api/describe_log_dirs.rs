@@ -25,19 +25,20 @@ pub async fn handle(
     moves: &Arc<Moves>,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let is_asked = |replica: &Arc<Partition>| match &request.topics {
+    let is_requested = |replica: &Arc<Partition>| match &request.topics {
         None => true,
         Some(topics) => topics
             .iter()
             .any(|asked| *asked.topic == *replica.topic && asked.partitions.contains(&replica.index)),
     };
     let view = call.node.view();
-    let replicas: Vec<&Arc<Partition>> = view.hosted.replicas().filter(|replica| is_asked(replica)).collect();
+    let replicas: Vec<&Arc<Partition>> =
+        view.hosted.replicas().filter(|replica| is_requested(replica)).collect();
     let moves = moves.all();
     let in_service = call.node.dirs.in_service().map(|dir| {
         let here = replicas.iter().filter(|replica| replica.lies_in(dir));
         let here = here.map(|replica| (replica.topic.as_ref(), current(replica)));
-        let coming = moves.iter().filter(|one| Arc::ptr_eq(&one.to, dir) && is_asked(&one.replica));
+        let coming = moves.iter().filter(|one| Arc::ptr_eq(&one.to, dir) && is_requested(&one.replica));
         let coming = coming.map(|one| (one.replica.topic.as_ref(), future(one)));
         result(dir.path(), size(dir)).with_topics(topics(here.chain(coming)))
     });

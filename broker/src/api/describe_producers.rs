@@ -20,7 +20,7 @@ const PRODUCER_BYTES: usize = 128;
 /// Handles DescribeProducers.
 pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let (read, kind) = (AclOperation::Read, AclResourceType::Topic);
-    call.learn(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    call.prefetch_permissions(read, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     // If this fails, the client retries UNKNOWN_TOPIC_OR_PARTITION.
     let _ = call
         .node

@@ -18,7 +18,7 @@ use super::{Call, endpoint, memory::ENTRY_BYTES, metadata::controller};
 /// Kafka's metadata topic, which has one partition.
 const METADATA: &str = "__cluster_metadata";
 /// First version whose response includes the brokers' addresses (KIP-853).
-const TELLS_NODES: i16 = 2;
+const REPORTS_NODES: i16 = 2;
 
 /// Handles DescribeQuorum.
 pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
@@ -36,7 +36,7 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
         let partitions = partitions.collect();
         topics.push(TopicData::default().with_topic_name(topic.topic_name).with_partitions(partitions));
     }
-    let nodes = if call.head.api_version >= TELLS_NODES { nodes(call, &view.image) } else { Vec::new() };
+    let nodes = if call.head.api_version >= REPORTS_NODES { nodes(call, &view.image) } else { Vec::new() };
     DescribeQuorumResponse::default().with_error_message(None).with_topics(topics).with_nodes(nodes)
 }
 

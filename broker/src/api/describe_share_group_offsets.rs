@@ -26,8 +26,8 @@ use uuid::Uuid;
 
 use super::{
     Call,
-    group_text::text,
     share_groups::{admit, explain},
+    strings::text,
 };
 
 /// Value of an unknown start offset or count of completed deliveries.
@@ -76,7 +76,7 @@ async fn describe(
         topics.collect()
     });
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, asked.iter().map(|topic| topic.topic_name.as_str())).await;
+    call.prefetch_permissions(describe, kind, asked.iter().map(|topic| topic.topic_name.as_str())).await;
     asked.retain(|topic| !is_all || call.would_allow(describe, kind, &topic.topic_name));
     let (mut topics, mut wanted) = (Vec::with_capacity(asked.len()), HashMap::new());
     for AskedTopic { topic_name, partitions } in asked {

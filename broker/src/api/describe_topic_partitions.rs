@@ -42,7 +42,7 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
     names.sort();
     names.dedup();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, names.iter().map(|name| &**name)).await;
+    call.prefetch_permissions(describe, kind, names.iter().map(|name| &**name)).await;
     let (names, hidden): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| match request.topics.is_empty() {
             true => call.would_allow(describe, kind, name),
@@ -70,7 +70,7 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
             DescribeTopicPartitionsResponseTopic::default()
                 .with_error_code(code)
                 .with_name(Some(topic_name(name)))
-                .with_topic_authorized_operations(operations::NOT_TOLD)
+                .with_topic_authorized_operations(operations::NOT_REQUESTED)
         }));
     }
     DescribeTopicPartitionsResponse::default().with_topics(page.topics).with_next_cursor(page.next)

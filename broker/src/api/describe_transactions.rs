@@ -19,7 +19,7 @@ use milena_mirror_io::Mirrors;
 use milena_node::coordinators::Coordinators;
 use milena_replicas::clock;
 
-use super::{Call, group_text::text, memory::ENTRY_BYTES};
+use super::{Call, memory::ENTRY_BYTES, strings::text};
 
 /// Handles DescribeTransactions.
 pub async fn describe(
@@ -31,7 +31,7 @@ pub async fn describe(
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     let (describe, kind) = (AclOperation::Describe, AclResourceType::TransactionalId);
     for id in request.transactional_ids {
-        if !call.may(describe, kind, &id).await {
+        if !call.authorize(describe, kind, &id).await {
             let code = ResponseError::TransactionalIdAuthorizationFailed.code();
             let refused = describe_transactions_response::TransactionState::default().with_error_code(code);
             states.push(refused.with_transactional_id(id));
@@ -56,7 +56,7 @@ pub async fn describe(
             break;
         }
         let topic = AclResourceType::Topic;
-        call.learn(describe, topic, state.topics.iter().map(|one| one.topic.as_str())).await;
+        call.prefetch_permissions(describe, topic, state.topics.iter().map(|one| one.topic.as_str())).await;
         state.topics.retain(|one| call.would_allow(describe, topic, &one.topic));
         states.push(state.with_transactional_id(id));
     }
@@ -120,7 +120,7 @@ pub async fn list(
         }));
     });
     let (describe, kind) = (AclOperation::Describe, AclResourceType::TransactionalId);
-    call.learn(describe, kind, listed.iter().map(|one| one.transactional_id.as_str())).await;
+    call.prefetch_permissions(describe, kind, listed.iter().map(|one| one.transactional_id.as_str())).await;
     listed.retain(|one| call.would_allow(describe, kind, &one.transactional_id));
     match looked {
         Ok(()) => ListTransactionsResponse::default()

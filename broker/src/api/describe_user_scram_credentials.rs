@@ -12,7 +12,7 @@ use kafka_protocol::{
 use milena_auth::scram::ScramMechanism;
 use milena_crds::credentials::UserCredentials;
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Describes the named users, or all users if the request names none.
 pub async fn handle(

@@ -25,7 +25,7 @@ use milena_node::node::Node;
 use super::{Call, request_wait};
 
 /// Maximum number of topics whose elections run concurrently.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT: usize = 16;
 
 /// Handles ElectLeaders.
 pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
@@ -55,7 +55,7 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
             ReplicaElectionResult::default().with_topic(name).with_partition_result(results)
         }
     });
-    let mut results: Vec<ReplicaElectionResult> = stream::iter(jobs).buffered(AT_A_TIME).collect().await;
+    let mut results: Vec<ReplicaElectionResult> = stream::iter(jobs).buffered(MAX_CONCURRENT).collect().await;
     if all {
         let needless = ResponseError::ElectionNotNeeded.code();
         results
@@ -180,8 +180,10 @@ fn judge_outcome(state: &PartitionState, kind: ElectionType) -> Result<(), Refus
 }
 
 fn too_late(topic: &Topic, index: i32, waited: Duration) -> Refusal {
-    let message =
-        format!("no leader was elected for {}-{index} within {waited:?}; check the operator's log", topic.name);
+    let message = format!(
+        "no leader was elected for {}-{index} within {waited:?}; check the operator's log",
+        topic.name
+    );
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 

@@ -15,11 +15,11 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::{Call, endpoint, request_wait};
-use crate::fetch::{Answered, Asking, Nearby, SessionCache, TopicKey};
+use crate::fetch::{FetchParams, Nearby, PartitionResponse, SessionCache, TopicKey};
 use request::Fetch;
 
 /// First version whose batches are sent without conversion, directly from the log files.
-pub const LEFT_IN_FILES: i16 = 4;
+pub const UNCONVERTED_VERSION: i16 = 4;
 /// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
 /// First version with a size limit for the whole response (KIP-74).
@@ -27,10 +27,10 @@ const LIMITED: i16 = 3;
 /// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
 /// First version whose response includes the current leader (KIP-951).
-const TELLS_LEADER: i16 = 16;
+const REPORTS_LEADER: i16 = 16;
 
 /// Maximum record bytes that a response reads into memory while the response budget is full.
-const WHILE_MEMORY_IS_SHORT: usize = 16 * 1024;
+const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles Fetch.
 pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchAnswer {
@@ -57,7 +57,7 @@ async fn answer_in_time(
     let mailbox = fetch.mailbox();
     loop {
         let view = call.node.view();
-        asking.rights = call.rights_now();
+        asking.rights = call.current_permissions();
         let unknown = fetch.unknown_topics(&view, &asking.rights);
         asking
             .rights
@@ -81,26 +81,26 @@ async fn answer_in_time(
 /// Under a memory limit, reserves a response's memory before reading, because one append can wake thousands
 /// of fetches. If the budget is full, a response that needs conversion waits, and any other sends its records
 /// from the log files.
-async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut Asking) -> Option<WaitingAnswer<'a>> {
+async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<WaitingAnswer<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;
     let mut reserved = limits.responses.waiting();
-    if asking.version < LEFT_IN_FILES {
+    if asking.version < UNCONVERTED_VERSION {
         limits.responses.room().await;
         // One copy as read from the log, and one after conversion.
         reserved.holds(asking.max_bytes.saturating_mul(2));
     } else {
         asking.memory_bytes =
-            if limits.responses.is_full() { WHILE_MEMORY_IS_SHORT } else { budgets.answer_bytes() };
+            if limits.responses.is_full() { LOW_MEMORY_RESPONSE_BYTES } else { budgets.answer_bytes() };
         reserved.holds(asking.memory_bytes.min(MOST_IN_MEMORY));
     }
     Some(reserved)
 }
 
-fn asking(call: &Call, request: &FetchRequest) -> Asking {
+fn asking(call: &Call, request: &FetchRequest) -> FetchParams {
     let memory_bytes = memory::budgets().answer_bytes();
     let mut limit = call.node.config().fetch_max_bytes;
-    if call.head.api_version < LEFT_IN_FILES {
+    if call.head.api_version < UNCONVERTED_VERSION {
         limit = limit.min(memory_bytes);
     }
     let max_bytes = match call.head.api_version {
@@ -114,7 +114,7 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
     let rights = call.rights.clone();
-    Asking {
+    FetchParams {
         version: call.head.api_version,
         reach,
         max_bytes,
@@ -131,7 +131,7 @@ fn asking(call: &Call, request: &FetchRequest) -> Asking {
 fn answer(
     call: &Call,
     view: &View,
-    answered: Vec<Answered>,
+    answered: Vec<PartitionResponse>,
     session_id: i32,
     rack: &str,
     confirmed: Option<i32>,
@@ -139,7 +139,7 @@ fn answer(
     let mut leaders = Vec::new();
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last = None;
-    for Answered { topic, index, outcome } in answered {
+    for PartitionResponse { topic, index, outcome } in answered {
         if let Some(found) = outcome.as_ref().ok().filter(|found| !found.records.is_empty()) {
             let name = match &topic {
                 TopicKey::Id(id) => view.image.names.get(id),
@@ -161,7 +161,7 @@ fn answer(
                 records: found.records,
             },
             Err(error) => {
-                let leader = error.leader.filter(|_| call.head.api_version >= TELLS_LEADER);
+                let leader = error.leader.filter(|_| call.head.api_version >= REPORTS_LEADER);
                 leaders.extend(leader.map(|(id, _)| id));
                 failed(index, &error, leader)
             }

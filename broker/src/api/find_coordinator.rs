@@ -57,7 +57,7 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
     let name = kind.topic;
     if kind.resource == AclResourceType::Cluster {
         check_share_key(call, key).await?;
-    } else if !call.may(AclOperation::Describe, kind.resource, key).await {
+    } else if !call.authorize(AclOperation::Describe, kind.resource, key).await {
         return Err(unauthorized(kind.resource));
     }
     let unavailable = |message: String| Refusal::new(ResponseError::CoordinatorNotAvailable, message);
@@ -92,7 +92,7 @@ async fn check_share_key(call: &Call, key: &str) -> Result<(), Refusal> {
     if call.head.api_version < SHARE_KEYS {
         return invalid("finding a share coordinator requires version 6 or later");
     }
-    if !call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
+    if !call.authorize(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
         return Err(unauthorized(AclResourceType::Cluster));
     }
     SharePartitionKey::parse(key)

@@ -8,7 +8,7 @@ use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
-    group_text::{code, owned},
+    strings::{code, owned},
 };
 
 /// Handles Heartbeat.
@@ -18,7 +18,7 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: messages::HeartbeatRequest,
 ) -> messages::HeartbeatResponse {
-    if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return messages::HeartbeatResponse::default().with_error_code(code);
     }

@@ -16,7 +16,7 @@ use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::SettingType;
 use milena_mirror_io::Mirrors;
 
-use super::{Call, config_changes, config_changes::Subject};
+use super::{Call, config_changes, config_changes::CurrentConfig};
 
 /// Handles IncrementalAlterConfigs.
 pub async fn handle(
@@ -29,7 +29,7 @@ pub async fn handle(
             Some((mirror, value)) => serving::set(call, mirror, value, request.validate_only).await,
             None => {
                 let (kind, name) = (resource.resource_type, &resource.resource_name);
-                let changes = |subject: &Subject<'_>| changes(subject, &resource.configs);
+                let changes = |subject: &CurrentConfig<'_>| changes(subject, &resource.configs);
                 config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
             }
         };
@@ -46,7 +46,7 @@ pub async fn handle(
     IncrementalAlterConfigsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
-fn changes(subject: &Subject<'_>, edits: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
+fn changes(subject: &CurrentConfig<'_>, edits: &[AlterableConfig]) -> Result<ConfigChanges, Refusal> {
     let mut changes = ConfigChanges::new();
     for edit in edits {
         let name = edit.name.to_string();
@@ -60,7 +60,7 @@ fn changes(subject: &Subject<'_>, edits: &[AlterableConfig]) -> Result<ConfigCha
 }
 
 /// Returns the value after an edit, or `None` if the key is reset to its default.
-fn edited(subject: &Subject<'_>, edit: &AlterableConfig) -> Result<Option<String>, Refusal> {
+fn edited(subject: &CurrentConfig<'_>, edit: &AlterableConfig) -> Result<Option<String>, Refusal> {
     let given = || {
         let missing = || {
             let message = format!("Null value not supported for : {}", &*edit.name);
@@ -83,7 +83,7 @@ fn edited(subject: &Subject<'_>, edit: &AlterableConfig) -> Result<Option<String
 
 /// Appends items to a list without duplicates, or removes them. A list that is not set starts from its
 /// default.
-fn edit_list(subject: &Subject<'_>, name: &str, items: &str, append: bool) -> Result<String, Refusal> {
+fn edit_list(subject: &CurrentConfig<'_>, name: &str, items: &str, append: bool) -> Result<String, Refusal> {
     let is_list = |kind| matches!(kind, SettingType::List(_) | SettingType::ThrottledReplicas);
     let Some(setting) = (subject.find)(name).filter(|setting| is_list(setting.kind)) else {
         let operation = if append { "APPEND" } else { "SUBTRACT" };

@@ -41,7 +41,7 @@ pub async fn handle(
     let new_id = new_producer_id();
     let in_two_phases = request.enable_2_pc;
     if let Err(code) =
-        check_rights(call, request.transactional_id.as_deref().map(|id| &**id), in_two_phases).await
+        check_permissions(call, request.transactional_id.as_deref().map(|id| &**id), in_two_phases).await
     {
         return answer(nobody, code.code());
     }
@@ -82,7 +82,7 @@ pub async fn handle(
 }
 
 /// Authorizes the request. As in Kafka, Write on any topic is enough for an idempotent producer.
-async fn check_rights(
+async fn check_permissions(
     call: &Call,
     transactional_id: Option<&str>,
     in_two_phases: bool,
@@ -91,14 +91,17 @@ async fn check_rights(
     let kind = AclResourceType::TransactionalId;
     match transactional_id {
         Some(id)
-            if call.may(write, kind, id).await
-                && (!in_two_phases || call.may(AclOperation::TwoPhaseCommit, kind, id).await) =>
+            if call.authorize(write, kind, id).await
+                && (!in_two_phases || call.authorize(AclOperation::TwoPhaseCommit, kind, id).await) =>
         {
             Ok(())
         }
         Some(_) => Err(ResponseError::TransactionalIdAuthorizationFailed),
         None if call.rights.allow_on_any(write, topic) => Ok(()),
-        None if call.may(AclOperation::IdempotentWrite, AclResourceType::Cluster, CLUSTER_NAME).await => {
+        None if call
+            .authorize(AclOperation::IdempotentWrite, AclResourceType::Cluster, CLUSTER_NAME)
+            .await =>
+        {
             Ok(())
         }
         None => Err(ResponseError::ClusterAuthorizationFailed),

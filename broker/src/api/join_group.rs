@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     Call,
-    group_text::{client_host, code, nullable, owned, text},
+    strings::{client_host, code, nullable, owned, text},
 };
 
 /// First version in which a new member gets MEMBER_ID_REQUIRED and rejoins with its ID (KIP-394).
@@ -34,7 +34,7 @@ pub async fn handle(
 ) -> JoinGroupResponse {
     let version = call.head.api_version;
     let member_id = request.member_id.clone();
-    if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return failed(version, Error::GroupAuthorizationFailed).with_member_id(member_id);
     }
     let passed = mirrors.relay.join(version, &request, || translate(call, request.clone())).await;

@@ -14,7 +14,7 @@ use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
-    group_text::{code, nullable, owned, text},
+    strings::{code, nullable, owned, text},
 };
 
 /// First version with multiple members per request (KIP-345).
@@ -28,7 +28,7 @@ pub async fn handle(
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
     let batched = call.head.api_version >= BATCHED;
-    if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return answer(batched, Err(Error::GroupAuthorizationFailed));
     }
     let member = |member_id: StrBytes, instance_id: Option<StrBytes>| LeavingMember {

@@ -24,17 +24,17 @@ pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListCon
         return ListConfigResourcesResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code());
     }
-    let is_asked = |kind| call.head.api_version > 0 && (asked.is_empty() || asked.contains(&kind));
+    let is_requested = |kind| call.head.api_version > 0 && (asked.is_empty() || asked.contains(&kind));
     let image = &call.node.view().image;
     let topics =
-        image.topics.keys().filter(|_| is_asked(TOPIC)).map(|name| resource(TOPIC, name.to_string()));
+        image.topics.keys().filter(|_| is_requested(TOPIC)).map(|name| resource(TOPIC, name.to_string()));
     let live = image.brokers.iter().filter(|(_, broker)| broker.alive);
     let brokers = live.flat_map(|(id, _)| {
-        let kinds = [BROKER, BROKER_LOGGER].into_iter().filter(|kind| is_asked(*kind));
+        let kinds = [BROKER, BROKER_LOGGER].into_iter().filter(|kind| is_requested(*kind));
         kinds.map(|kind| resource(kind, id.to_string()))
     });
     let layers = call.node.config().layers.clone();
-    let groups = layers.groups.keys().filter(|_| is_asked(GROUP)).map(|id| resource(GROUP, id.clone()));
+    let groups = layers.groups.keys().filter(|_| is_requested(GROUP)).map(|id| resource(GROUP, id.clone()));
     let all = topics.chain(brokers).chain(groups).collect();
     ListConfigResourcesResponse::default().with_config_resources(all)
 }

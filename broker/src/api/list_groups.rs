@@ -9,7 +9,7 @@ use milena_coordinators::groups::GroupListing;
 use milena_mirror_io::Mirrors;
 use milena_node::coordinators::Coordinators;
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Handles ListGroups.
 pub async fn handle(
@@ -24,9 +24,9 @@ pub async fn handle(
     groups.retain(|group| {
         allows(&request.states_filter, &group.group_state) && allows(&request.types_filter, &group.group_type)
     });
-    if !call.may_on_cluster(AclOperation::Describe).await {
+    if !call.is_allowed_on_cluster(AclOperation::Describe).await {
         let (describe, kind) = (AclOperation::Describe, AclResourceType::Group);
-        call.learn(describe, kind, groups.iter().map(|group| group.group_id.as_str())).await;
+        call.prefetch_permissions(describe, kind, groups.iter().map(|group| group.group_id.as_str())).await;
         groups.retain(|group| call.would_allow(describe, kind, &group.group_id));
     }
     match listed {

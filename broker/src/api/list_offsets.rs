@@ -26,7 +26,7 @@ use super::{Call, request_wait};
 use crate::fetch::Nearby;
 
 /// First version whose response has leader epochs (KIP-320).
-const TELLS_EPOCH: i16 = 4;
+const REPORTS_EPOCH: i16 = 4;
 /// First version whose clients understand OFFSET_NOT_AVAILABLE (KIP-207).
 const KNOWS_NOT_AVAILABLE: i16 = 5;
 /// Replica ID that consumers send.
@@ -60,18 +60,18 @@ const SPECIAL: &[(i64, i16)] = &[
 /// retry.
 const MANIFEST_WAIT: Duration = Duration::from_secs(1);
 /// Interval between checks for the manifest.
-const LOOKS: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time that a request waits for a mirrored changelog to catch up with the source, before Streams is told to
 /// retry.
 const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of partitions of one request that query the bucket concurrently.
-const SIDE_BY_SIDE: usize = 16;
+const MAX_CONCURRENT: usize = 16;
 
 /// The parameters of a request that apply to all of its partitions.
 #[derive(Clone, Copy)]
-struct Asking {
+struct LookupParams {
     version: i16,
     /// The upper bound for offsets. Consumers are only told about records that they can read.
     reach: Reach,
@@ -98,7 +98,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
         })
         .await;
     let view = call.node.view();
-    let asking = Asking {
+    let asking = LookupParams {
         version: call.head.api_version,
         reach: match (request.replica_id.0, request.isolation_level) {
             (CONSUMER, 1) => Reach::LastStableOffset,
@@ -115,7 +115,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
         },
     };
     let named = request.topics.iter().map(|topic| topic.name.as_str());
-    call.learn(AclOperation::Describe, AclResourceType::Topic, named).await;
+    call.prefetch_permissions(AclOperation::Describe, AclResourceType::Topic, named).await;
     let has_bucket = call.node.object_storage.get().is_some();
     let wants_remote_failures = request.unknown_tagged_fields.contains_key(&REMOTE_FAILURE_TAG);
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -126,7 +126,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
         let caught_up_by = restores_state(call, &topic.name).then_some(mirrors);
         let look = |asked| look(asking, view, found, asked, may, twice, caught_up_by);
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
-        for some in topic.partitions.chunks(if has_bucket { SIDE_BY_SIDE } else { 1 }) {
+        for some in topic.partitions.chunks(if has_bucket { MAX_CONCURRENT } else { 1 }) {
             match some {
                 [one] => outcomes.push(look(one).await),
                 some => outcomes.extend(join_all(some.iter().map(look).collect::<Vec<_>>()).await),
@@ -165,7 +165,7 @@ fn restores_state(call: &Call, topic: &str) -> bool {
 /// has the partitions that the request repeats. With `caught_up_by`, a mirrored partition's end offset is
 /// returned only once it has caught up with the source.
 async fn look(
-    asking: Asking,
+    asking: LookupParams,
     view: &View,
     topic: Option<&Arc<Topic>>,
     asked: &ListOffsetsPartition,
@@ -192,7 +192,7 @@ fn answer(version: i16, index: i32, found: &FoundOffset) -> ListOffsetsPartition
         .with_partition_index(index)
         .with_timestamp(found.timestamp)
         .with_offset(found.offset)
-        .with_leader_epoch(if version >= TELLS_EPOCH { found.leader_epoch } else { -1 })
+        .with_leader_epoch(if version >= REPORTS_EPOCH { found.leader_epoch } else { -1 })
 }
 
 fn refusal(version: i16, error: &PartitionError) -> ListOffsetsPartitionResponse {
@@ -233,7 +233,7 @@ fn before(
 
 /// Looks up the offset for one partition. Version 0 can return several.
 async fn find(
-    asking: Asking,
+    asking: LookupParams,
     view: &View,
     topic: Option<&Arc<Topic>>,
     asked: &ListOffsetsPartition,
@@ -246,11 +246,10 @@ async fn find(
             "the topic does not exist",
         )
     };
-    let Asking { version, reach, any_replica, reads_here, began, .. } = asking;
+    let LookupParams { version, reach, any_replica, reads_here, began, .. } = asking;
     let time = asked.timestamp;
     if time < 0 && !SPECIAL.iter().any(|(special, from)| *special == time && version >= *from) {
-        let message =
-            format!("timestamp {time} is not supported in version {version} of ListOffsets");
+        let message = format!("timestamp {time} is not supported in version {version} of ListOffsets");
         return Err(PartitionError::new(asked.partition_index, ResponseError::UnsupportedVersion, message));
     }
     let replica = view.replica(topic.ok_or_else(unknown)?, asked.partition_index)?;
@@ -259,7 +258,7 @@ async fn find(
     }
     let needs_manifest = replica.is_held() || !matches!(time, LATEST | EARLIEST_LOCAL);
     while needs_manifest && replica.awaits_manifest() && began.elapsed() < MANIFEST_WAIT {
-        sleep(LOOKS).await;
+        sleep(POLL_INTERVAL).await;
     }
     if reads_here && version > 0 && matches!(time, EARLIEST | LATEST) && !replica.is_leader() {
         replica.check_in_sync()?;

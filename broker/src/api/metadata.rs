@@ -40,20 +40,20 @@ pub async fn handle(
 ) -> MetadataResponse {
     let names = asked_names(call, &request);
     let unconfirmed = catch_up(call, &names).await.err();
-    learn_rights(call, peers, &names).await;
+    prefetch_permissions(call, peers, &names).await;
     let wants_missing = request.allow_auto_topic_creation && call.node.config().auto_create_topics;
     let mut refused = Vec::new();
-    if let (Asked::Topics(topics), true) = (&names, wants_missing) {
+    if let (RequestedTopics::Topics(topics), true) = (&names, wants_missing) {
         refused = create_missing(call, mirrors, topics).await;
     }
     wait_for_next_leader(peers, |image, broker| is_led(image, &names, broker)).await;
     let image = &peers.shown_image();
     let mut topics: Vec<_> = match names {
-        Asked::All => {
+        RequestedTopics::All => {
             let all = image.topics.values().filter(|topic| is_shown(call, &topic.name));
             all.map(|topic| described(call, image, topic)).collect()
         }
-        Asked::Topics(asked) => asked
+        RequestedTopics::Topics(asked) => asked
             .into_iter()
             .map(|(name, id)| {
                 let failed = refused.iter().find(|(topic, _)| *topic == name).map(|(_, code)| *code);
@@ -78,30 +78,30 @@ pub async fn handle(
         .with_topics(topics)
 }
 
-enum Asked {
+enum RequestedTopics {
     All,
     Topics(Vec<(Option<TopicName>, Uuid)>),
 }
 
 /// Returns the requested topics. Version 0 requests all topics with an empty list, later versions with null.
 /// A topic ID takes precedence, because the Java client sends an empty name with it.
-fn asked_names(call: &Call, request: &MetadataRequest) -> Asked {
+fn asked_names(call: &Call, request: &MetadataRequest) -> RequestedTopics {
     match &request.topics {
-        None => Asked::All,
-        Some(topics) if topics.is_empty() && call.head.api_version == 0 => Asked::All,
+        None => RequestedTopics::All,
+        Some(topics) if topics.is_empty() && call.head.api_version == 0 => RequestedTopics::All,
         Some(topics) => {
             let name = |topic: &MetadataRequestTopic| topic.name.clone().filter(|_| topic.topic_id.is_nil());
             // As in Kafka, a topic is described once however often it is named.
             let mut seen = HashSet::new();
             let asked = topics.iter().map(|topic| (name(topic), topic.topic_id));
-            Asked::Topics(asked.filter(|topic| seen.insert(topic.clone())).collect())
+            RequestedTopics::Topics(asked.filter(|topic| seen.insert(topic.clone())).collect())
         }
     }
 }
 
 /// Catches up if a requested topic is missing. The error is the code to report for topics whose absence is not confirmed.
-async fn catch_up(call: &Call, asked: &Asked) -> Result<(), ResponseError> {
-    let Asked::Topics(topics) = asked else { return Ok(()) };
+async fn catch_up(call: &Call, asked: &RequestedTopics) -> Result<(), ResponseError> {
+    let RequestedTopics::Topics(topics) = asked else { return Ok(()) };
     // Producers and consumers retry an unknown topic, and their records must not queue behind the control plane.
     if call.requester.carries_records.load(Ordering::Relaxed) {
         return Ok(());
@@ -112,18 +112,20 @@ async fn catch_up(call: &Call, asked: &Asked) -> Result<(), ResponseError> {
     caught_up.ok().and_then(Result::ok).ok_or(ResponseError::LeaderNotAvailable)
 }
 
-async fn learn_rights(call: &Call, peers: &Peers, asked: &Asked) {
+async fn prefetch_permissions(call: &Call, peers: &Peers, asked: &RequestedTopics) {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let image = peers.shown_image();
     match asked {
-        Asked::All => call.learn(describe, kind, image.topics.keys().map(|name| &**name)).await,
-        Asked::Topics(topics) => {
+        RequestedTopics::All => {
+            call.prefetch_permissions(describe, kind, image.topics.keys().map(|name| &**name)).await
+        }
+        RequestedTopics::Topics(topics) => {
             let name = |(name, id): &(Option<TopicName>, Uuid)| match name {
                 Some(name) => Some(name.to_string()),
                 None => image.topic_by_id(*id).map(|topic| topic.name.to_string()),
             };
             let names: Vec<String> = topics.iter().filter_map(name).collect();
-            call.learn(describe, kind, names.iter().map(String::as_str)).await;
+            call.prefetch_permissions(describe, kind, names.iter().map(String::as_str)).await;
         }
     }
 }
@@ -134,11 +136,11 @@ fn is_shown(call: &Call, topic: &str) -> bool {
 }
 
 /// Returns whether `broker` leads a partition of any requested topic.
-fn is_led(image: &ClusterImage, asked: &Asked, broker: i32) -> bool {
+fn is_led(image: &ClusterImage, asked: &RequestedTopics, broker: i32) -> bool {
     let leads = |topic: &Arc<Topic>| topic.is_led_by(broker);
     match asked {
-        Asked::All => image.is_led_by(broker),
-        Asked::Topics(topics) => {
+        RequestedTopics::All => image.is_led_by(broker),
+        RequestedTopics::Topics(topics) => {
             topics.iter().any(|(name, id)| find(image, name.as_ref(), *id).is_some_and(leads))
         }
     }
@@ -159,7 +161,9 @@ async fn create_missing(
     let missing = missing.filter(|name| view.image.topic(name).is_none() && is_shown(call, name));
     let jobs = missing.map(|name| async move {
         let create = AclOperation::Create;
-        if !call.may_on_cluster(create).await && !call.may(create, AclResourceType::Topic, name).await {
+        if !call.is_allowed_on_cluster(create).await
+            && !call.authorize(create, AclResourceType::Topic, name).await
+        {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
         let made = match TopicPassage::open(mirrors, name, topics::BY_THE_WAY).await {
@@ -169,7 +173,11 @@ async fn create_missing(
         };
         let refusal = match made {
             Ok(topic) => {
-                call.changed(create, format_args!("topic/{}", topic.name), Some("asked for by a client"));
+                call.audit_change(
+                    create,
+                    format_args!("topic/{}", topic.name),
+                    Some("asked for by a client"),
+                );
                 return None;
             }
             Err(refusal) => refusal,

@@ -21,8 +21,8 @@ use uuid::Uuid;
 
 use super::{
     Call,
-    group_text::{code, owned},
     metadata::topic_name,
+    strings::{code, owned},
 };
 
 /// First version whose clients understand GROUP_ID_NOT_FOUND (KIP-848).
@@ -50,9 +50,9 @@ pub async fn handle(
     if by_id {
         request.topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id));
     }
-    let may = call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await;
+    let may = call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await;
     let refused = (!may).then_some(ResponseError::GroupAuthorizationFailed);
-    learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    prefetch_read_permissions(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut answers = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
@@ -115,8 +115,8 @@ async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result
 }
 
 /// Prefetches the permissions that [`may_not_read`] needs for these topics.
-pub async fn learn_to_read<'a>(call: &Call, topics: impl IntoIterator<Item = &'a str>) {
-    call.learn(AclOperation::Read, AclResourceType::Topic, topics).await;
+pub async fn prefetch_read_permissions<'a>(call: &Call, topics: impl IntoIterator<Item = &'a str>) {
+    call.prefetch_permissions(AclOperation::Read, AclResourceType::Topic, topics).await;
 }
 
 /// Returns TOPIC_AUTHORIZATION_FAILED if the client may not read the topic.

@@ -18,8 +18,8 @@ use milena_node::coordinators::Coordinators;
 
 use super::{
     Call,
-    group_text::code,
-    offset_commit::{learn_to_read, may_not_read},
+    offset_commit::{may_not_read, prefetch_read_permissions},
+    strings::code,
 };
 
 /// Handles OffsetDelete.
@@ -29,11 +29,11 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    if !call.may(AclOperation::Delete, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Delete, AclResourceType::Group, &request.group_id).await {
         let code = Error::GroupAuthorizationFailed.code();
         return OffsetDeleteResponse::default().with_error_code(code);
     }
-    learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
+    prefetch_read_permissions(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let has_all = |image: &ClusterImage| {
         request.topics.iter().all(|topic| {
             image.has_partitions(&topic.name, topic.partitions.iter().map(|one| one.partition_index))

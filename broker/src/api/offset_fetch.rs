@@ -26,9 +26,9 @@ use milena_replicas::View;
 
 use super::{
     Call,
-    group_text::{code, text},
     memory::ENTRY_BYTES,
     offset_commit::name_by_id,
+    strings::{code, text},
 };
 
 /// First version with a group-level error code.
@@ -113,7 +113,7 @@ async fn one_group(
 /// Member ID and epoch of admin clients, and of all requests before version 9.
 const NO_MEMBER: (Option<&str>, i32) = (None, -1);
 
-type Asked = (TopicName, Vec<i32>);
+type RequestedTopic = (TopicName, Vec<i32>);
 
 async fn fetch(
     call: &Call,
@@ -121,15 +121,16 @@ async fn fetch(
     mirrors: &Mirrors,
     group_id: &GroupId,
     (member_id, member_epoch): (Option<&str>, i32),
-    topics: Option<&[Asked]>,
+    topics: Option<&[RequestedTopic]>,
     stable: bool,
 ) -> Result<Vec<FetchedTopic>, Error> {
     let (describe, topic) = (AclOperation::Describe, AclResourceType::Topic);
-    if !call.may(describe, AclResourceType::Group, group_id).await {
+    if !call.authorize(describe, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
     let view = call.node.view();
-    call.learn(describe, topic, topics.into_iter().flatten().map(|(name, _)| name.as_str())).await;
+    call.prefetch_permissions(describe, topic, topics.into_iter().flatten().map(|(name, _)| name.as_str()))
+        .await;
     let is_shown = |name: &str| call.would_allow(describe, topic, name);
     let hidden =
         topics.into_iter().flatten().filter(|(name, _)| !call.is_allowed(describe, topic, name)).cloned();
@@ -159,7 +160,7 @@ async fn fetch(
         }
     };
     if topics.is_none() {
-        call.learn(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
+        call.prefetch_permissions(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
         found.retain(|topic| is_shown(&topic.name));
     }
     // The dispatcher replaces the response if this fails.
@@ -173,14 +174,14 @@ fn memory_bytes(topic: &FetchedTopic) -> usize {
     ENTRY_BYTES + 2 * topic.name.len() + offsets.sum::<usize>()
 }
 
-fn with_id(view: &View, (name, partitions): &Asked) -> FetchTopic {
+fn with_id(view: &View, (name, partitions): &RequestedTopic) -> FetchTopic {
     let topic_id = view.image.topic(name).map(|topic| topic.id);
     FetchTopic { name: name.to_string(), topic_id, partitions: partitions.clone() }
 }
 
 /// Reports `error` on each partition. This is used for topic authorization errors, and for group errors
 /// before version 2.
-fn failed(topics: Vec<Asked>, error: Error) -> Vec<FetchedTopic> {
+fn failed(topics: Vec<RequestedTopic>, error: Error) -> Vec<FetchedTopic> {
     let partition = |partition| FetchedOffset {
         partition,
         offset: -1,
@@ -188,7 +189,7 @@ fn failed(topics: Vec<Asked>, error: Error) -> Vec<FetchedTopic> {
         metadata: String::new(),
         error: Some(error),
     };
-    let topic = |(name, partitions): Asked| FetchedTopic {
+    let topic = |(name, partitions): RequestedTopic| FetchedTopic {
         name: name.to_string(),
         partitions: partitions.into_iter().map(partition).collect(),
     };

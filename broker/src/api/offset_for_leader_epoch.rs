@@ -17,9 +17,10 @@ use super::Call;
 pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    let may_all = call.may_on_cluster(AclOperation::ClusterAction).await;
+    let may_all = call.is_allowed_on_cluster(AclOperation::ClusterAction).await;
     if !may_all {
-        call.learn(describe, kind, request.topics.iter().map(|topic| topic.topic.as_str())).await;
+        call.prefetch_permissions(describe, kind, request.topics.iter().map(|topic| topic.topic.as_str()))
+            .await;
     }
     let topics = request
         .topics
@@ -48,7 +49,11 @@ fn answer(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffs
 
 fn find(view: &View, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), PartitionError> {
     let topic = view.image.topic(topic).ok_or_else(|| {
-        PartitionError::new(asked.partition, ResponseError::UnknownTopicOrPartition, "the topic does not exist")
+        PartitionError::new(
+            asked.partition,
+            ResponseError::UnknownTopicOrPartition,
+            "the topic does not exist",
+        )
     })?;
     let replica = view.replica(topic, asked.partition)?;
     replica.check_epoch(asked.current_leader_epoch)?;

@@ -5,18 +5,18 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use super::Call;
 
 /// Value of the field if the client did not ask for it.
-pub const NOT_TOLD: i32 = i32::MIN;
+pub const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Returns the operations that the client may perform on a resource, if it `asked` for them.
 pub async fn on(call: &Call, asked: bool, kind: AclResourceType, name: &str) -> i32 {
-    if asked { call.rights.operations(kind, name).await } else { NOT_TOLD }
+    if asked { call.rights.operations(kind, name).await } else { NOT_REQUESTED }
 }
 
 /// Returns the operations that the client may perform on the cluster, if it `asked` and may describe the
 /// cluster.
 pub async fn on_cluster(call: &Call, asked: bool) -> i32 {
     match asked {
-        true if !call.may_on_cluster(AclOperation::Describe).await => 0,
+        true if !call.is_allowed_on_cluster(AclOperation::Describe).await => 0,
         asked => on(call, asked, AclResourceType::Cluster, CLUSTER_NAME).await,
     }
 }

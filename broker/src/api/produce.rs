@@ -2,8 +2,8 @@
 //! cache. It does not allocate, because the buffers for a request and its response are reused for the next
 //! one.
 
+mod authorization;
 mod diverted;
-mod rights;
 mod transactions;
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
@@ -34,7 +34,7 @@ use transactions::Joins;
 /// First version that identifies topics by ID (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
 /// First version whose response includes the current leader (KIP-951).
-const TELLS_LEADER: i16 = 10;
+const REPORTS_LEADER: i16 = 10;
 
 /// The result of appending one partition's records.
 type Outcome = Result<(Arc<Partition>, Produced), PartitionError>;
@@ -49,7 +49,7 @@ pub struct Appended {
     settled: usize,
     deadline: Instant,
     /// Whether permissions must be fetched from Kubernetes before anything is appended.
-    is_unasked: bool,
+    needs_permissions: bool,
     /// Partitions that the transaction coordinator must verify or add before anything is appended.
     joins: Option<Box<Joins>>,
     /// Throttle time for the response, from the client's quotas.
@@ -88,7 +88,7 @@ impl Appended {
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
         // The timeout is not capped: the records may still be committed, so an earlier error would be wrong.
         let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-        let is_unasked = rights::have_to_be_learnt(&call, &request);
+        let needs_permissions = authorization::needs_prefetch(&call, &request);
         let deadline = Instant::now() + wait;
         let mut appended = Appended {
             call,
@@ -96,13 +96,13 @@ impl Appended {
             outcomes,
             settled: 0,
             deadline,
-            is_unasked,
+            needs_permissions,
             joins: None,
             throttle_time_ms: 0,
             is_diverted: false,
             passed: Vec::new(),
         };
-        if !is_unasked {
+        if !needs_permissions {
             appended.begin();
         }
         Ok(appended)
@@ -114,7 +114,7 @@ impl Appended {
             (Quota::ProducerByteRate, throttle::bytes(length)),
             (Quota::RequestPercentage, percent_seconds(time)),
         ];
-        self.throttle_time_ms = throttle::milliseconds(self.call.pay(&used));
+        self.throttle_time_ms = throttle::milliseconds(self.call.record_quota_usage(&used));
     }
 
     /// Appends the records now, unless the transaction coordinator must be consulted first.
@@ -128,12 +128,12 @@ impl Appended {
     /// Completes the steps that must precede the append, if any: fetching permissions from Kubernetes, and
     /// consulting the coordinator about a transaction's first write to a partition.
     pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
-        if std::mem::take(&mut self.is_unasked) {
-            rights::learn(&self.call, &self.request).await;
+        if std::mem::take(&mut self.needs_permissions) {
+            authorization::prefetch(&self.call, &self.request).await;
             self.begin();
         }
         match self.joins.take().as_deref() {
-            Some(Joins::Asked { asked, guards }) => {
+            Some(Joins::Verify { asked, guards }) => {
                 let refused = join(coordinators, asked).await;
                 self.produce_to_partitions(&refused, Some(guards));
             }
@@ -148,7 +148,7 @@ impl Appended {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);
         let view = call.node.view();
-        let may_write = rights::allow_transaction(call, &self.request);
+        let may_write = authorization::allow_transaction(call, &self.request);
         let mut topics = self.request.topics();
         while let Some(topic) = topics.topic() {
             let found = may_write.and_then(|()| find(call, &view, &topic));
@@ -170,7 +170,7 @@ impl Appended {
     /// safe.
     pub async fn acknowledged(&mut self, waiter: &Arc<Waiter>) {
         if !self.passed.is_empty() {
-            self.come_back().await;
+            self.await_proxied().await;
         }
         let acks = if self.request.acks == 1 { Acks::Leader } else { Acks::All };
         while let Some(outcome) = self.outcomes.0.get_mut(self.settled) {
@@ -217,7 +217,7 @@ impl Appended {
                 match outcome {
                     Ok((replica, produced)) => answer.partition(&taken(replica.index, produced))?,
                     Err(error) => {
-                        let told = error.leader.filter(|_| head.api_version >= TELLS_LEADER);
+                        let told = error.leader.filter(|_| head.api_version >= REPORTS_LEADER);
                         leaders.extend(told.map(|(leader, _)| leader));
                         refused(&mut answer, error)?;
                     }
@@ -284,7 +284,10 @@ fn produce_to_partition(
         Err(code) => return refuse(code, "the topic does not exist".into()),
     };
     if topic.is_internal() {
-        return refuse(ResponseError::InvalidTopicException, "clients cannot write to an internal topic".into());
+        return refuse(
+            ResponseError::InvalidTopicException,
+            "clients cannot write to an internal topic".into(),
+        );
     }
     let replica = view.replica(topic, index)?;
     let guard = guard.ok_or_else(|| PartitionError::diverted(index))?;

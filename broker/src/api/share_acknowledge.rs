@@ -113,7 +113,7 @@ pub async fn check_consumer<'a>(
         return Err(ResponseError::UnsupportedVersion);
     }
     let group_id = group_id.as_deref().ok_or(ResponseError::InvalidRequest)?;
-    if !call.may(AclOperation::Read, AclResourceType::Group, group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, group_id).await {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     let member_id = member_id.as_deref().filter(|id| (1..=MAX_MEMBER_ID_CHARS).contains(&id.chars().count()));
@@ -133,10 +133,10 @@ pub fn read_batches(
 }
 
 /// Prefetches whether the client may read these topics.
-pub async fn learn_rights(call: &Call, view: &View, ids: Vec<Uuid>) {
+pub async fn prefetch_permissions(call: &Call, view: &View, ids: Vec<Uuid>) {
     let names: Vec<&str> =
         ids.iter().filter_map(|id| view.image.topic_by_id(*id)).map(|topic| &*topic.name).collect();
-    call.learn(AclOperation::Read, AclResourceType::Topic, names).await;
+    call.prefetch_permissions(AclOperation::Read, AclResourceType::Topic, names).await;
 }
 
 /// Applies acknowledgements to their share partitions.
@@ -148,7 +148,7 @@ pub async fn take_all(
 ) -> Vec<Taken> {
     let view = call.node.view();
     if call.rights.asks_kubernetes() {
-        learn_rights(call, &view, read.iter().map(|((topic_id, _), _)| *topic_id).collect()).await;
+        prefetch_permissions(call, &view, read.iter().map(|((topic_id, _), _)| *topic_id).collect()).await;
     }
     let may_read = |topic: &str| call.is_allowed(AclOperation::Read, AclResourceType::Topic, topic);
     let take = |id, read: Result<Option<Acknowledgements>, AcknowledgeError>| {

@@ -28,7 +28,8 @@ use tokio::{
 use super::{
     Call, endpoint, request_wait,
     share_acknowledge::{
-        Taken, check_consumer, code_and_message, leader_for, learn_rights, read_batches, take_all, written,
+        Taken, check_consumer, code_and_message, leader_for, prefetch_permissions, read_batches, take_all,
+        written,
     },
 };
 
@@ -36,9 +37,9 @@ use super::{
 const MODES: [i8; 2] = [0, 1];
 /// Maximum record bytes in a response. Records are read into memory, because their batch headers must be
 /// parsed.
-const MAX_ANSWER_BYTES: usize = 8 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
 /// Maximum record bytes in a response while the response budget is full.
-const WHILE_MEMORY_IS_SHORT: usize = 16 * 1024;
+const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles ShareFetch.
 pub async fn handle(call: &Call, queues: &Arc<Queues>, request: ShareFetchRequest) -> ShareFetchResponse {
@@ -145,15 +146,15 @@ async fn fetch(
     };
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     let most = size(request.max_bytes).min(call.node.config().fetch_max_bytes);
-    let most = most.min(memory::budgets().answer_bytes()).min(MAX_ANSWER_BYTES);
+    let most = most.min(memory::budgets().answer_bytes()).min(MAX_RESPONSE_BYTES);
     loop {
         if call.rights.asks_kubernetes() {
-            learn_rights(call, &call.node.view(), fetch.session.topic_ids()).await;
+            prefetch_permissions(call, &call.node.view(), fetch.session.topic_ids()).await;
         }
         let look = {
-            let rights = call.rights_now();
+            let rights = call.current_permissions();
             let max_bytes =
-                if call.node.limits.responses.is_full() { most.min(WHILE_MEMORY_IS_SHORT) } else { most };
+                if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
             let asking = Asking {
                 wish,
                 // Batches rarely fill `max_bytes` exactly, so a larger minimum might never be reached.

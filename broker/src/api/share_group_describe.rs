@@ -12,10 +12,9 @@ use milena_protocol::messages::{
 };
 
 use super::{
-    Call,
-    group_text::{nullable, text},
-    operations,
+    Call, operations,
     share_groups::{admit, explain},
+    strings::{nullable, text},
 };
 
 /// Handles ShareGroupDescribe.
@@ -54,7 +53,7 @@ async fn describe(
     let topics = members.iter().flat_map(|member| &member.assignment.topic_partitions);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, topics.iter().copied()).await;
+    call.prefetch_permissions(describe, kind, topics.iter().copied()).await;
     if !topics.iter().all(|topic| call.is_allowed(describe, kind, topic)) {
         let message = "The group has described topic(s) that the client is not authorized to describe.";
         return Err(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });

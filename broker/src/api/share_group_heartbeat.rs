@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 
 use super::{
     Call,
-    group_text::{client_host, owned, text},
     share_groups::{admit, explain},
+    strings::{client_host, owned, text},
 };
 
 /// Handles ShareGroupHeartbeat.
@@ -44,7 +44,7 @@ async fn beat(
     admit(call, AclOperation::Read, &group_id).await?;
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let topics = || request.subscribed_topic_names.iter().flatten().map(|name| name.as_str());
-    call.learn(describe, kind, topics()).await;
+    call.prefetch_permissions(describe, kind, topics()).await;
     if !topics().all(|topic| call.is_allowed(describe, kind, topic)) {
         return Err(Error::TopicAuthorizationFailed.into());
     }

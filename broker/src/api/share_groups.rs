@@ -5,7 +5,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::SHARE_VERSION;
 use milena_coordinators::groups::{Error, consumer::Refusal};
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Checks that share groups are enabled and that the client may perform `operation` on the group.
 ///
@@ -16,7 +16,7 @@ pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Resu
         let message = "share.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
-    match call.may(operation, AclResourceType::Group, group_id).await {
+    match call.authorize(operation, AclResourceType::Group, group_id).await {
         true => Ok(()),
         false => Err(Error::GroupAuthorizationFailed.into()),
     }

@@ -117,7 +117,7 @@ fn written(data: &write_share_group_state_request::PartitionData) -> State {
 }
 
 /// Maximum number of partitions of one request that are processed concurrently.
-const AT_A_TIME: usize = 30;
+const MAX_CONCURRENT: usize = 30;
 
 async fn ask_all(
     call: &Call,
@@ -125,11 +125,11 @@ async fn ask_all(
     group_id: &str,
     asked: &[(Uuid, i32, Request)],
 ) -> Vec<Result<State, Refusal>> {
-    if !call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
+    if !call.authorize(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
         return vec![Err(unauthorized(AclResourceType::Cluster)); asked.len()];
     }
     let mut answers = Vec::with_capacity(asked.len());
-    for some in asked.chunks(AT_A_TIME) {
+    for some in asked.chunks(MAX_CONCURRENT) {
         let mut asking = Vec::with_capacity(some.len());
         for (topic_id, partition, request) in some {
             let key =

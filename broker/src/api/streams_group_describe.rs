@@ -20,10 +20,9 @@ use milena_protocol::messages::{
 };
 
 use super::{
-    Call,
-    group_text::{nullable, text},
-    operations,
+    Call, operations,
     streams_group_heartbeat::may_describe,
+    strings::{nullable, text},
     topology_description,
 };
 
@@ -86,7 +85,7 @@ async fn describe(
     if call.node.feature_level(STREAMS_VERSION) == 0 {
         return refused(Error::UnsupportedVersion.into());
     }
-    if !call.may(AclOperation::Describe, AclResourceType::Group, group_id).await {
+    if !call.authorize(AclOperation::Describe, AclResourceType::Group, group_id).await {
         return refused(Error::GroupAuthorizationFailed.into());
     }
     if group_id.is_empty() {

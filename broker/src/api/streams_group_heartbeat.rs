@@ -20,7 +20,7 @@ use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use tokio::sync::oneshot;
 
-use super::{Call, group_text::text};
+use super::{Call, strings::text};
 
 /// Handles StreamsGroupHeartbeat.
 pub async fn handle(
@@ -75,7 +75,7 @@ pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
             "streams.version is 0: finish this cluster's upgrade, or raise it with kafka-features.sh";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
-    match call.may(AclOperation::Read, AclResourceType::Group, group_id).await {
+    match call.authorize(AclOperation::Read, AclResourceType::Group, group_id).await {
         true => Ok(()),
         false => Err(Error::GroupAuthorizationFailed.into()),
     }
@@ -84,7 +84,7 @@ pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
 /// Returns whether the client may describe all of these topics.
 pub async fn may_describe(call: &Call, topics: Vec<&str>) -> bool {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, topics.iter().copied()).await;
+    call.prefetch_permissions(describe, kind, topics.iter().copied()).await;
     topics.iter().all(|topic| call.is_allowed(describe, kind, topic))
 }
 

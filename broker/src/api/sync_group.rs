@@ -8,11 +8,11 @@ use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
     Call,
-    group_text::{code, nullable, owned},
+    strings::{code, nullable, owned},
 };
 
 /// First version whose response includes the protocol type and name (KIP-559).
-const TELLS_PROTOCOL: i16 = 5;
+const REPORTS_PROTOCOL: i16 = 5;
 
 /// Handles SyncGroup.
 pub async fn handle(
@@ -23,7 +23,7 @@ pub async fn handle(
 ) -> SyncGroupResponse {
     let version = call.head.api_version;
     let failed = |error: Error| SyncGroupResponse::default().with_error_code(error.code());
-    if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return failed(Error::GroupAuthorizationFailed);
     }
     let passed = mirrors.relay.sync(&request).await;
@@ -51,8 +51,8 @@ pub async fn handle(
     match assigned {
         Ok(Response::Sync(response)) => SyncGroupResponse::default()
             .with_error_code(code(response.error))
-            .with_protocol_type(nullable(response.protocol_type).filter(|_| version >= TELLS_PROTOCOL))
-            .with_protocol_name(nullable(response.protocol_name).filter(|_| version >= TELLS_PROTOCOL))
+            .with_protocol_type(nullable(response.protocol_type).filter(|_| version >= REPORTS_PROTOCOL))
+            .with_protocol_name(nullable(response.protocol_name).filter(|_| version >= REPORTS_PROTOCOL))
             .with_assignment(response.assignment),
         Ok(_) => failed(Error::UnknownServerError),
         Err(error) => failed(error),

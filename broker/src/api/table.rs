@@ -9,7 +9,7 @@ use milena_protocol::{
     API_COUNT, ApiRequest, decode_request_within, messages::*, response_frame, supported_versions,
 };
 
-use super::{Answer, Call, CallError, refused::Refuse, too_large};
+use super::{Answer, Call, CallError, too_large, unauthorized::Refuse};
 use crate::broker::Broker;
 
 /// Handles a request, given its body.
@@ -62,7 +62,7 @@ const PRODUCE: Row = Row {
 /// - `next unstable` sets [`Row::is_next_unstable`].
 macro_rules! apis {
     ($(
-        $name:ident $min:literal ..= $max:literal $request:ident => $file:ident::$handler:ident($($room:ident),*) $(as $kind:ident)?
+        $name:ident $min:literal ..= $max:literal $request:ident => $file:ident::$handler:ident($($field:ident),*) $(as $kind:ident)?
         $(, needs [$($needs:tt)*])? $(, only for $whole:ident)? $(, next $next:ident)?;
     )*) => {
         /// All supported APIs, in ascending order of key.
@@ -73,15 +73,15 @@ macro_rules! apis {
             max: $max,
             is_next_unstable: is_unstable!($($next)?),
             handler: Some(|broker, call, body| {
-                let Broker { $($room,)* .. } = broker;
-                $(let $room = $room.clone();)*
+                let Broker { $($field,)* .. } = broker;
+                $(let $field = $field.clone();)*
                 Box::pin(async move {
                     let request: $request = decode(&call, body.clone())?;
-                    $(if !call.may(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
+                    $(if !call.authorize(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
                         let refused = request.refused(call.head.api_version);
                         return reply!(call, body, $request, refused);
                     })?
-                    let response = super::$file::$handler(&call, $(&$room,)* request).await;
+                    let response = super::$file::$handler(&call, $(&$field,)* request).await;
                     reply!(call, body, $request, response $($kind)?)
                 })
             }),

@@ -14,7 +14,7 @@ use crate::broker::Broker;
 
 /// APIs whose response body starts with `throttle_time_ms`: the first version that has the field, and the
 /// first with a flexible header. Other APIs are throttled only by delaying the response.
-const TELLS_FIRST: &[(ApiKey, i16, i16)] = &[
+const STARTS_WITH_THROTTLE_TIME: &[(ApiKey, i16, i16)] = &[
     (ApiKey::Fetch, 1, 12),
     (ApiKey::ShareFetch, 0, 0),
     (ApiKey::ShareAcknowledge, 0, 0),
@@ -58,16 +58,20 @@ pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> Box
         let mut frame = answer?;
         let is_fetch = [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16].contains(&call.head.api_key);
         let read = if is_fetch { bytes(frame.pieces().map(|piece| piece.len()).sum()) } else { 0.0 };
-        call.pay(&[(Quota::ConsumerByteRate, read), (Quota::RequestPercentage, percent_seconds(spent))]);
-        tell(&call, &mut frame);
+        call.record_quota_usage(&[
+            (Quota::ConsumerByteRate, read),
+            (Quota::RequestPercentage, percent_seconds(spent)),
+        ]);
+        set_throttle_time(&call, &mut frame);
         Ok(frame)
     })
 }
 
 /// Writes the client's throttle time into an encoded response.
-fn tell(call: &Call, frame: &mut ResponseFrame) {
+fn set_throttle_time(call: &Call, frame: &mut ResponseFrame) {
     let (key, version) = (call.head.api_key, call.head.api_version);
-    let row = TELLS_FIRST.iter().find(|(api, first, _)| *api as i16 == key && version >= *first);
+    let row =
+        STARTS_WITH_THROTTLE_TIME.iter().find(|(api, first, _)| *api as i16 == key && version >= *first);
     let wait = call.requester.spending.owed();
     if let (Some((_, _, flexible)), false) = (row, wait.is_zero()) {
         frame.set_i32(HEAD + usize::from(version >= *flexible), milliseconds(wait));
@@ -96,7 +100,7 @@ impl Call {
     }
 
     /// Records the client's usage, and returns its throttle time.
-    pub fn pay(&self, used: &[(Quota, f64)]) -> Duration {
+    pub fn record_quota_usage(&self, used: &[(Quota, f64)]) -> Duration {
         let view = self.node.view();
         self.requester.spending.spend(&self.node.rates, &view.image.users, self.peer(), self.client(), used)
     }
@@ -105,18 +109,18 @@ impl Call {
     ///
     /// # Errors
     /// THROTTLING_QUOTA_EXCEEDED if the client is already above its controller mutation rate.
-    pub fn pay_for_partitions(&self, count: i32) -> Result<(), Refusal> {
+    pub fn record_partition_mutations(&self, count: i32) -> Result<(), Refusal> {
         if !self.has_quotas() {
             return Ok(());
         }
         let head = &self.head;
         let refuses = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version >= *from;
         let quota = Quota::ControllerMutationRate;
-        if REFUSED_FROM.iter().any(refuses) && !self.pay(&[(quota, 0.0)]).is_zero() {
+        if REFUSED_FROM.iter().any(refuses) && !self.record_quota_usage(&[(quota, 0.0)]).is_zero() {
             let message = "The throttling quota has been exceeded.";
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, message));
         }
-        self.pay(&[(quota, f64::from(count))]);
+        self.record_quota_usage(&[(quota, f64::from(count))]);
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use kafka_protocol::{ResponseError, protocol::Request as _};
 use milena_node::memory::MemoryError;
 use milena_protocol::{ApiRequest, decode_request, messages::*, response_frame};
 
-use super::{Answer, Call, group_text::text};
+use super::{Answer, Call, strings::text};
 
 /// Clients do not retry after this error.
 const CODE: i16 = ResponseError::MessageTooLarge.code();

@@ -11,7 +11,7 @@ use milena_protocol::messages::{
     streams_group_topology_description_update_request as told,
 };
 
-use super::{Call, group_text::text, streams_group_heartbeat::check_member};
+use super::{Call, streams_group_heartbeat::check_member, strings::text};
 
 /// A description is stored as its request, encoded in this version.
 const KEPT_VERSION: i16 = 0;

@@ -82,7 +82,7 @@ async fn refused(
         return Some(answer(&transaction.topics, |_, _| code));
     }
     let (write, kind) = (AclOperation::Write, AclResourceType::Topic);
-    call.learn(write, kind, transaction.topics.iter().map(|topic| topic.name.as_str())).await;
+    call.prefetch_permissions(write, kind, transaction.topics.iter().map(|topic| topic.name.as_str())).await;
     let may = |topic: &str| call.is_allowed(write, kind, topic);
     if transaction.topics.iter().all(|topic| may(&topic.name)) {
         return None;
@@ -98,7 +98,7 @@ async fn refused(
 }
 
 async fn may_write(call: &Call, transactional_id: &str) -> bool {
-    call.may(AclOperation::Write, AclResourceType::TransactionalId, transactional_id).await
+    call.authorize(AclOperation::Write, AclResourceType::TransactionalId, transactional_id).await
 }
 
 async fn add_to_one(
@@ -201,7 +201,7 @@ pub async fn add_offsets(
 ) -> AddOffsetsToTxnResponse {
     let refused = if !may_write(call, &request.transactional_id).await {
         Some(ResponseError::TransactionalIdAuthorizationFailed)
-    } else if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    } else if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         Some(ResponseError::GroupAuthorizationFailed)
     } else {
         None

@@ -34,10 +34,11 @@ use milena_protocol::messages::{
 
 use super::{
     Call,
-    group_text::owned,
     offset_commit::{
-        fill, fill_passed, has_partitions, learn_to_read, may_not_commit, name_by_id, retry_unknown, split,
+        fill, fill_passed, has_partitions, may_not_commit, name_by_id, prefetch_read_permissions,
+        retry_unknown, split,
     },
+    strings::owned,
 };
 
 /// First version in which a commit implicitly adds the group to the transaction (KIP-890).
@@ -68,14 +69,14 @@ pub async fn handle(
     }
     let (mut topics, mut answers) = (Vec::new(), Vec::with_capacity(request.topics.len()));
     let refused = if !call
-        .may(AclOperation::Write, AclResourceType::TransactionalId, &request.transactional_id)
+        .authorize(AclOperation::Write, AclResourceType::TransactionalId, &request.transactional_id)
         .await
     {
         Some(ResponseError::TransactionalIdAuthorizationFailed)
-    } else if !call.may(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
+    } else if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         Some(ResponseError::GroupAuthorizationFailed)
     } else {
-        learn_to_read(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
+        prefetch_read_permissions(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
         None
     };
     for topic in request.topics {

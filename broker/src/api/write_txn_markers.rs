@@ -25,8 +25,8 @@ pub async fn handle(
     coordinators: &Coordinators,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let may = call.may_on_cluster(AclOperation::Alter).await
-        || call.may(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await;
+    let may = call.is_allowed_on_cluster(AclOperation::Alter).await
+        || call.authorize(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await;
     let results =
         call.join_all(request.markers.into_iter().map(|marker| write(call, coordinators, marker, may))).await;
     WriteTxnMarkersResponse::default().with_markers(results)

@@ -32,7 +32,7 @@ pub struct CacheLimits {
 }
 
 /// Sessions by ID.
-type Sessions = HashMap<i32, Arc<Kept>>;
+type Sessions = HashMap<i32, Arc<CachedSession>>;
 
 /// A broker's fetch sessions.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ struct Shard {
 
 /// A session in the cache.
 #[derive(Debug)]
-pub struct Kept {
+pub struct CachedSession {
     /// The session ID.
     pub id: i32,
     /// Whether the session identifies topics by ID.
@@ -71,7 +71,7 @@ pub struct State {
     pub session: Session,
 }
 
-impl Kept {
+impl CachedSession {
     /// Locks the session's state.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
@@ -102,7 +102,7 @@ impl SessionCache {
     }
 
     /// Returns the session with this ID.
-    pub fn get(&self, id: i32) -> Option<Arc<Kept>> {
+    pub fn get(&self, id: i32) -> Option<Arc<CachedSession>> {
         self.shard(id)?.sessions.lock().get(&id).cloned()
     }
 
@@ -118,7 +118,7 @@ impl SessionCache {
 
     /// Records a session's use and its new size. Returns false if the session was already removed, or is
     /// removed now because it exceeds the cache's partition limit.
-    pub fn touch(&self, kept: &Arc<Kept>, size: usize, now_ms: i64) -> bool {
+    pub fn touch(&self, kept: &Arc<CachedSession>, size: usize, now_ms: i64) -> bool {
         let Some(shard) = self.shard(kept.id) else { return false };
         let mut sessions = shard.sessions.lock();
         if !sessions.get(&kept.id).is_some_and(|known| Arc::ptr_eq(known, kept)) {
@@ -147,7 +147,7 @@ impl SessionCache {
         let id = self.free_id(shard, &sessions);
         let mut session = session;
         session.keep(view);
-        let kept = Kept {
+        let kept = CachedSession {
             id,
             by_topic_id,
             created_ms: now_ms,
@@ -189,7 +189,7 @@ impl SessionCache {
         }
     }
 
-    fn forget(&self, kept: &Kept) {
+    fn forget(&self, kept: &CachedSession) {
         self.partitions.fetch_sub(kept.size.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
 
@@ -207,7 +207,7 @@ struct Age {
     used_ms: i64,
 }
 
-impl Kept {
+impl CachedSession {
     fn age(&self) -> Age {
         Age {
             size: self.size.load(Ordering::Relaxed),

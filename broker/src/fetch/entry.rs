@@ -21,7 +21,7 @@ pub enum TopicKey {
 
 /// The request's parameters for one partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub struct PartitionParams {
     /// The fetch offset.
     pub offset: i64,
     /// Maximum number of bytes.
@@ -34,7 +34,7 @@ pub struct Wanted {
 
 /// The request's parameters for all partitions.
 #[derive(Clone, Debug)]
-pub struct Asking {
+pub struct FetchParams {
     /// Version of the request.
     pub version: i16,
     /// The offset up to which the client may read.
@@ -65,14 +65,15 @@ pub(super) struct Watch<'a> {
 
 /// The offsets that were last sent to the client, or -1 if none were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Told {
+struct SentOffsets {
     high_watermark: i64,
     last_stable_offset: i64,
     log_start_offset: i64,
 }
 
-impl Told {
-    const NOTHING: Told = Told { high_watermark: -1, last_stable_offset: -1, log_start_offset: -1 };
+impl SentOffsets {
+    const NOTHING: SentOffsets =
+        SentOffsets { high_watermark: -1, last_stable_offset: -1, log_start_offset: -1 };
 }
 
 /// One partition of a session.
@@ -80,23 +81,23 @@ impl Told {
 pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: PartitionParams,
     /// Bytes that were available when the current request last checked.
     pub(super) found: usize,
-    told: Told,
+    told: SentOffsets,
     watched: Option<Weak<Partition>>,
     /// Cached result of authorizing the read.
     may_read: Option<bool>,
 }
 
 impl Entry {
-    pub(super) fn new(topic: TopicKey, index: i32, wanted: Wanted) -> Entry {
-        Entry { topic, index, wanted, found: 0, told: Told::NOTHING, watched: None, may_read: None }
+    pub(super) fn new(topic: TopicKey, index: i32, wanted: PartitionParams) -> Entry {
+        Entry { topic, index, wanted, found: 0, told: SentOffsets::NOTHING, watched: None, may_read: None }
     }
 
-    fn from(&self, asking: &Asking) -> FetchFrom {
-        let Wanted { offset, leader_epoch, last_fetched_epoch, .. } = self.wanted;
-        let Asking { reach, any_replica, .. } = *asking;
+    fn from(&self, asking: &FetchParams) -> FetchFrom {
+        let PartitionParams { offset, leader_epoch, last_fetched_epoch, .. } = self.wanted;
+        let FetchParams { reach, any_replica, .. } = *asking;
         FetchFrom { offset, leader_epoch, last_fetched_epoch, reach, any_replica }
     }
 
@@ -168,7 +169,7 @@ impl Entry {
     pub(super) fn read(
         &mut self,
         view: &View,
-        asking: &Asking,
+        asking: &FetchParams,
         limits: ReadLimits,
         watch: Option<Watch<'_>>,
     ) -> Outcome {
@@ -193,7 +194,7 @@ impl Entry {
     pub(super) fn available(
         &mut self,
         view: &View,
-        asking: &Asking,
+        asking: &FetchParams,
         exact: bool,
         watch: Option<Watch<'_>>,
     ) -> Result<usize, PartitionError> {
@@ -227,19 +228,19 @@ impl Entry {
 
     /// Records the offsets that the response reports. Returns whether the partition must be in an incremental
     /// response: it has records, an error, a diverging epoch, a preferred read replica, or changed offsets.
-    pub(super) fn tell(&mut self, outcome: &Outcome) -> bool {
+    pub(super) fn record_response(&mut self, outcome: &Outcome) -> bool {
         let Ok(found) = outcome else {
             // After an error, the next response must report all offsets again.
-            self.told = Told::NOTHING;
+            self.told = SentOffsets::NOTHING;
             return true;
         };
-        let now = Told {
+        let now = SentOffsets {
             high_watermark: found.high_watermark,
             last_stable_offset: found.last_stable_offset,
             log_start_offset: found.log_start_offset,
         };
         if found.diverging.is_some() {
-            self.told = Told::NOTHING;
+            self.told = SentOffsets::NOTHING;
             return true;
         }
         let news = self.told != now;

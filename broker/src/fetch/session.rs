@@ -9,7 +9,7 @@ use milena_node::auth::rights::{Rights, Stamp};
 use milena_protocol::Records;
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
 
-use super::entry::{Asking, Entry, Outcome, TopicKey, Wanted, Watch};
+use super::entry::{Entry, FetchParams, Outcome, PartitionParams, TopicKey, Watch};
 
 /// First version whose response has at least one whole batch, even if it exceeds the limits (KIP-74).
 const FIRST_BATCH_WHOLE: i16 = 3;
@@ -55,7 +55,7 @@ pub struct Round {
 
 /// The response for one partition.
 #[derive(Debug)]
-pub struct Answered {
+pub struct PartitionResponse {
     /// The topic, as the client named it.
     pub topic: TopicKey,
     /// The partition index.
@@ -76,7 +76,7 @@ impl Session {
     }
 
     /// Adds a partition of a full fetch, without indexing it. Returns its slot.
-    pub fn push(&mut self, topic: TopicKey, index: i32, wanted: Wanted) -> u32 {
+    pub fn push(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) -> u32 {
         let slot = Slot { entry: Some(Entry::new(topic, index, wanted)), queued: true };
         let number = match self.free.pop() {
             Some(number) => number,
@@ -92,7 +92,7 @@ impl Session {
     }
 
     /// Adds a partition, or updates its fetch parameters.
-    pub fn put(&mut self, topic: TopicKey, index: i32, wanted: Wanted) {
+    pub fn put(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) {
         let key = (topic, index);
         let known = self.by_partition.get(&key).copied();
         if let Some(number) = known {
@@ -185,7 +185,7 @@ impl Session {
     }
 
     /// Reads the queued partitions. With `all`, it visits every one even after the byte limit is reached.
-    pub fn read(&mut self, view: &View, asking: &Asking, all: bool) -> Round {
+    pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
         self.follow_rights(&asking.rights);
         self.collect();
         self.sweep();
@@ -226,7 +226,7 @@ impl Session {
     /// Returns how many more bytes the marked partitions have than at the last check, without reading them.
     /// Returns `None` if the response must be sent now. Unless `exact` is set, 1 may stand for any positive
     /// number.
-    pub fn look(&mut self, view: &View, asking: &Asking, exact: bool) -> Option<usize> {
+    pub fn look(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
         if self.decided != asking.rights.stamp() {
             return None;
         }
@@ -244,7 +244,7 @@ impl Session {
 
     /// Records a round as sent, and returns the partitions for the response: every one with `all`, otherwise
     /// those that changed.
-    pub fn commit(&mut self, round: Round, all: bool) -> Vec<Answered> {
+    pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
         let mut answers = Vec::new();
         // Partitions that got no records because of the byte limit stay at the front.
         let mut starved = Vec::new();
@@ -253,7 +253,7 @@ impl Session {
             let Some(slot) = self.slot_mut(number) else { continue };
             slot.queued = false;
             let Some(entry) = &mut slot.entry else { continue };
-            let news = entry.tell(&outcome);
+            let news = entry.record_response(&outcome);
             if entry.has_more(&outcome) {
                 slot.queued = true;
                 match &outcome {
@@ -266,7 +266,7 @@ impl Session {
             if (news || all)
                 && let Some(entry) = entry_of(&mut self.slots, number)
             {
-                answers.push(Answered { topic: entry.topic.clone(), index: entry.index, outcome });
+                answers.push(PartitionResponse { topic: entry.topic.clone(), index: entry.index, outcome });
             }
         }
         starved.into_iter().rev().for_each(|number| self.queue.push_front(number));

@@ -200,7 +200,7 @@ fn what_cannot_change_while_brokers_run_says_where_it_does() {
         ("0", "min.insync.replicas", "1", "for one broker"),
         ("0", "log.cleaner.threads", "x", "Not a number of type INT"),
         ("0", "log.cleaner.thread", "1", "did you mean log.cleaner.threads?"),
-        ("7", "log.cleaner.threads", "1", "not for broker '7'"),
+        ("7", "log.cleaner.threads", "1", "Send the request to broker '7'"),
         ("0", "listeners", "PLAINTEXT://:1", "addresses are given by --listen"),
     ] {
         let (code, message) = alter(&mut client, BROKER, name, &[(setting, SET, value)]);

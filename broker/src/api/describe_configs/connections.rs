@@ -10,15 +10,15 @@ use milena_control::Refusal;
 use serde_json::json;
 
 use super::{
-    BROKER, Call, check_broker_name, check_rights,
-    json_list::{is_asked_alone, json_list},
+    BROKER, Call, check_broker_name, check_permissions,
+    json_list::{is_requested_alone, json_list},
 };
 
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, BROKER, CONNECTIONS_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, BROKER, CONNECTIONS_SETTING)
 }
 
 /// Lists the connections, oldest first.
@@ -26,7 +26,7 @@ pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-    check_rights(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
+    check_permissions(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
     check_broker_name(call, &resource.resource_name)?;
     let rows = call.node.connected.list().into_iter().map(|(peer, since_ms)| {
         let software = peer.software.lock().as_ref().map(|(name, version)| format!("{name} {version}"));

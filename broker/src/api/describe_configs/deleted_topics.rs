@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     BROKER, Call, check_broker_name,
-    json_list::{is_asked_alone, json_list},
+    json_list::{is_requested_alone, json_list},
 };
 use crate::disks::sizes_of_deleted;
 
@@ -38,8 +38,8 @@ struct Row<'a> {
 }
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, BROKER, NAME)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, BROKER, NAME)
 }
 
 /// Lists the soft-deleted topics, most recently deleted first.
@@ -50,7 +50,7 @@ pub async fn describe(
     check_broker_name(call, &resource.resource_name)?;
     let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.learn(describe, kind, view.image.away.values().map(|topic| topic.name())).await;
+    call.prefetch_permissions(describe, kind, view.image.away.values().map(|topic| topic.name())).await;
     let sizes = block_in_place(|| sizes_of_deleted(&call.node.dirs, &view)).map_err(|error| {
         Refusal::new(ResponseError::KafkaStorageError, format!("Failed to read the log directories: {error}"))
     })?;

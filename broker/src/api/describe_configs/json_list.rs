@@ -19,7 +19,7 @@ const LONG_VALUES_VERSION: i16 = 4;
 const SHORT_VALUE_BYTES: usize = 32_000;
 
 /// Returns whether `name` is the only key in the request.
-pub fn is_asked_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
+pub fn is_requested_alone(resource: &DescribeConfigsResource, resource_type: i8, name: &str) -> bool {
     let keys = resource.configuration_keys.as_deref().unwrap_or_default();
     resource.resource_type == resource_type && matches!(keys, [key] if **key == *name)
 }

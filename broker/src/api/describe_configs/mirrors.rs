@@ -11,15 +11,15 @@ use milena_crds::KafkaMirror;
 use serde_json::{Value, json};
 
 use super::{
-    BROKER, Call, check_broker_name, check_rights,
-    json_list::{is_asked_alone, json_list},
+    BROKER, Call, check_broker_name, check_permissions,
+    json_list::{is_requested_alone, json_list},
 };
 
 const MIRRORS_SETTING: &str = "milena.mirrors";
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, BROKER, MIRRORS_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, BROKER, MIRRORS_SETTING)
 }
 
 /// Lists the mirrors by name.
@@ -27,7 +27,7 @@ pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-    check_rights(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
+    check_permissions(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
     check_broker_name(call, &resource.resource_name)?;
     let mut rows: Vec<Value> = call.node.control.mirrors().await?.into_iter().map(row).collect();
     rows.sort_by_cached_key(|row| row.get("name").map(Value::to_string));

@@ -14,14 +14,14 @@ use milena_node::{auth::rights::unauthorized, coordinators::Coordinators};
 
 use super::{
     Call, GROUP,
-    json_list::{is_asked_alone, json_list},
+    json_list::{is_requested_alone, json_list},
 };
 
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, GROUP, OFFSETS_REACHED_SETTING)
 }
 
 /// Lists the offsets in the topics that the client may describe.
@@ -31,7 +31,7 @@ pub async fn describe(
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let (describe, group) = (AclOperation::Describe, resource.resource_name.as_str());
-    if !call.may(describe, AclResourceType::Group, group).await {
+    if !call.authorize(describe, AclResourceType::Group, group).await {
         return Err(unauthorized(AclResourceType::Group));
     }
     let offsets = coordinators.groups.with(group, |groups, _, _| groups.offsets_reached(group));
@@ -39,7 +39,12 @@ pub async fn describe(
         let code = ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::NotCoordinator);
         Refusal::new(code, "This broker is not the group's coordinator.")
     })?;
-    call.learn(describe, AclResourceType::Topic, offsets.iter().map(|(topic, ..)| topic.as_str())).await;
+    call.prefetch_permissions(
+        describe,
+        AclResourceType::Topic,
+        offsets.iter().map(|(topic, ..)| topic.as_str()),
+    )
+    .await;
     offsets.retain(|(topic, ..)| call.would_allow(describe, AclResourceType::Topic, topic));
     let documentation = "Topic, partition, committed offset, and when the group first committed it.";
     Ok(json_list(call, OFFSETS_REACHED_SETTING, documentation, offsets.iter()))

@@ -11,12 +11,12 @@ use milena_mirror_io::PEER_SETTING;
 
 use super::{
     Call, TOPIC,
-    json_list::{is_asked_alone, json_list},
+    json_list::{is_requested_alone, json_list},
 };
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, TOPIC, PEER_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, TOPIC, PEER_SETTING)
 }
 
 /// Returns a list with the source cluster's ID, or an empty list if the topic has no active mirror.

@@ -9,14 +9,14 @@ use serde_json::json;
 
 use super::{
     BROKER, Call,
-    json_list::{is_asked_alone, json_list},
+    json_list::{is_requested_alone, json_list},
 };
 
 const SCHEMAS_SETTING: &str = "milena.schemas";
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, BROKER, SCHEMAS_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, BROKER, SCHEMAS_SETTING)
 }
 
 /// Returns one row, or none if the registry is not served to this client's listener.

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{
     Call, GROUP,
-    json_list::{is_asked_alone, json_list},
+    json_list::{is_requested_alone, json_list},
 };
 
 const SHARE_PARTITIONS_SETTING: &str = "milena.share.partitions";
@@ -42,8 +42,8 @@ struct Records {
 }
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
 }
 
 /// Lists the partitions of the topics that the client may describe.
@@ -53,7 +53,7 @@ pub async fn describe(
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let (describe, group) = (AclOperation::Describe, resource.resource_name.as_str());
-    if !call.may(describe, AclResourceType::Group, group).await {
+    if !call.authorize(describe, AclResourceType::Group, group).await {
         return Err(unauthorized(AclResourceType::Group));
     }
     let (view, mut rows) = (call.node.view(), Vec::new());
@@ -68,10 +68,9 @@ pub async fn describe(
         }));
     });
     let topics: Vec<&str> = rows.iter().map(|row| row.topic.as_str()).collect();
-    call.learn(describe, AclResourceType::Topic, topics).await;
+    call.prefetch_permissions(describe, AclResourceType::Topic, topics).await;
     rows.retain(|row| call.would_allow(describe, AclResourceType::Topic, &row.topic));
-    let documentation =
-        "The state and delivery count of the in-flight records of each partition.";
+    let documentation = "The state and delivery count of the in-flight records of each partition.";
     Ok(json_list(call, SHARE_PARTITIONS_SETTING, documentation, rows.iter()))
 }
 

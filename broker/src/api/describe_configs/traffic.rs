@@ -11,15 +11,15 @@ use milena_node::metrics::OTHERS;
 use serde_json::json;
 
 use super::{
-    BROKER, Call, check_broker_name, check_rights,
-    json_list::{is_asked_alone, json_list},
+    BROKER, Call, check_broker_name, check_permissions,
+    json_list::{is_requested_alone, json_list},
 };
 
 const TRAFFIC_SETTING: &str = "milena.traffic";
 
 /// Returns whether the request is for this virtual config.
-pub fn is_asked(resource: &DescribeConfigsResource) -> bool {
-    is_asked_alone(resource, BROKER, TRAFFIC_SETTING)
+pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
+    is_requested_alone(resource, BROKER, TRAFFIC_SETTING)
 }
 
 /// Lists the traffic, largest first. The names of topics that the client may not describe are hidden.
@@ -27,7 +27,7 @@ pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-    check_rights(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
+    check_permissions(call, AclOperation::DescribeConfigs, BROKER, &resource.resource_name).await?;
     check_broker_name(call, &resource.resource_name)?;
     let mut statements = call.node.metrics.accounts.statements();
     let sum = |bytes: [[u64; 3]; 2]| bytes.into_iter().flatten().fold(0, u64::saturating_add);
@@ -35,7 +35,7 @@ pub async fn describe(
     statements.sort_by_key(|one| std::cmp::Reverse(sum(one.bytes)));
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let topics: Vec<&str> = statements.iter().filter_map(|one| one.topic.as_deref()).collect();
-    call.learn(describe, kind, topics).await;
+    call.prefetch_permissions(describe, kind, topics).await;
     let rows = statements.iter().map(|one| {
         let topic = one.topic.as_deref().filter(|topic| call.would_allow(describe, kind, topic));
         let [taken, given] = one.bytes.map(

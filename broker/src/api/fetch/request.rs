@@ -8,7 +8,10 @@ use milena_replicas::{Mailbox, View, clock};
 
 use crate::{
     api::Call,
-    fetch::{Answered, Asking, Kept, Session, SessionCache, TopicKey, Wanted, next_epoch},
+    fetch::{
+        CachedSession, FetchParams, PartitionParams, PartitionResponse, Session, SessionCache, TopicKey,
+        next_epoch,
+    },
 };
 
 /// First version that identifies topics by ID (KIP-516).
@@ -20,16 +23,16 @@ const FINAL_EPOCH: i32 = -1;
 
 /// A fetch request in progress.
 pub struct Fetch {
-    of: Of,
+    of: Kind,
     /// Bytes available so far. `None` before the first read.
     found: Option<usize>,
 }
 
-enum Of {
+enum Kind {
     /// A full fetch, which lists all its partitions. `keep` is set if the client wants a session.
-    Itself { session: Session, keep: bool },
+    Full { session: Session, keep: bool },
     /// An incremental fetch. The session keeps this epoch until a newer request replaces this one.
-    Kept { session: Arc<Kept>, epoch: i32 },
+    Incremental { session: Arc<CachedSession>, epoch: i32 },
 }
 
 impl Fetch {
@@ -55,7 +58,7 @@ impl Fetch {
             each_wanted(request, by_id, |topic, index, wanted| {
                 session.push(topic.clone(), index, wanted);
             });
-            Of::Itself { session, keep: epoch == INITIAL_EPOCH }
+            Kind::Full { session, keep: epoch == INITIAL_EPOCH }
         } else {
             continue_session(fetch_sessions, request, by_id)?
         };
@@ -65,8 +68,8 @@ impl Fetch {
     /// Returns the mailbox that wakes this request while it waits.
     pub fn mailbox(&self) -> Arc<Mailbox> {
         match &self.of {
-            Of::Itself { session, .. } => session.mailbox().clone(),
-            Of::Kept { session, .. } => session.state().session.mailbox().clone(),
+            Kind::Full { session, .. } => session.mailbox().clone(),
+            Kind::Incremental { session, .. } => session.state().session.mailbox().clone(),
         }
     }
 
@@ -76,8 +79,8 @@ impl Fetch {
             return Vec::new();
         }
         match &self.of {
-            Of::Itself { session, .. } => session.undecided_topics(view, rights),
-            Of::Kept { session, .. } => session.state().session.undecided_topics(view, rights),
+            Kind::Full { session, .. } => session.undecided_topics(view, rights),
+            Kind::Incremental { session, .. } => session.state().session.undecided_topics(view, rights),
         }
     }
 
@@ -89,24 +92,24 @@ impl Fetch {
     pub fn look(
         &mut self,
         view: &View,
-        asking: &Asking,
+        asking: &FetchParams,
         min_bytes: usize,
         is_late: bool,
-    ) -> Result<Option<Vec<Answered>>, ResponseError> {
+    ) -> Result<Option<Vec<PartitionResponse>>, ResponseError> {
         let found = &mut self.found;
         match &mut self.of {
-            Of::Itself { session, .. } => {
+            Kind::Full { session, .. } => {
                 let is_late = is_late || session.len() == 0;
-                Ok(look(session, found, view, asking, AnswerWhen { min_bytes, is_late, all: true }))
+                Ok(look(session, found, view, asking, ResponseCondition { min_bytes, is_late, all: true }))
             }
-            Of::Kept { session, epoch } => {
+            Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
                 if state.epoch != *epoch {
                     // This request may have consumed a wake-up that was meant for the newer one.
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
-                let answer_when = AnswerWhen { min_bytes, is_late, all: false };
+                let answer_when = ResponseCondition { min_bytes, is_late, all: false };
                 Ok(look(&mut state.session, found, view, asking, answer_when))
             }
         }
@@ -115,9 +118,9 @@ impl Fetch {
     /// Finishes the request. Returns the session ID for the client's next request, or 0 for no session.
     pub fn end(self, call: &Call, fetch_sessions: &SessionCache, view: &View) -> i32 {
         match self.of {
-            Of::Kept { session, .. } => session.id,
-            Of::Itself { keep: false, .. } => 0,
-            Of::Itself { session, keep: true } => {
+            Kind::Incremental { session, .. } => session.id,
+            Kind::Full { keep: false, .. } => 0,
+            Kind::Full { session, keep: true } => {
                 let by_id = call.head.api_version >= BY_TOPIC_ID;
                 fetch_sessions.admit(session, view, by_id, clock::now_ms())
             }
@@ -130,7 +133,7 @@ fn continue_session(
     fetch_sessions: &SessionCache,
     request: &FetchRequest,
     by_id: bool,
-) -> Result<Of, ResponseError> {
+) -> Result<Kind, ResponseError> {
     let cache = fetch_sessions;
     let kept = cache.get(request.session_id).ok_or(ResponseError::FetchSessionIdNotFound)?;
     let mut state = kept.state();
@@ -146,7 +149,7 @@ fn continue_session(
     let size = session.len();
     if size == 0 {
         cache.remove(kept.id);
-        return Ok(Of::Itself { session: Session::default(), keep: false });
+        return Ok(Kind::Full { session: Session::default(), keep: false });
     }
     if !cache.touch(&kept, size, clock::now_ms()) {
         return Err(ResponseError::FetchSessionIdNotFound);
@@ -156,11 +159,11 @@ fn continue_session(
     state.epoch = next_epoch(request.session_epoch);
     let epoch = state.epoch;
     drop(state);
-    Ok(Of::Kept { session: kept, epoch })
+    Ok(Kind::Incremental { session: kept, epoch })
 }
 
 /// The conditions for responding to a fetch.
-struct AnswerWhen {
+struct ResponseCondition {
     min_bytes: usize,
     is_late: bool,
     /// Whether the response includes partitions that have not changed.
@@ -171,9 +174,9 @@ fn look(
     session: &mut Session,
     found: &mut Option<usize>,
     view: &View,
-    asking: &Asking,
-    AnswerWhen { min_bytes, is_late, all }: AnswerWhen,
-) -> Option<Vec<Answered>> {
+    asking: &FetchParams,
+    ResponseCondition { min_bytes, is_late, all }: ResponseCondition,
+) -> Option<Vec<PartitionResponse>> {
     if let Some(before) = *found
         && !is_late
         && let Some(more) = session.look(view, asking, min_bytes > 1)
@@ -197,7 +200,7 @@ fn look(
     }
 }
 
-fn each_wanted(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicKey, i32, Wanted)) {
+fn each_wanted(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicKey, i32, PartitionParams)) {
     for topic in &request.topics {
         let key = if by_id {
             TopicKey::Id(topic.topic_id)
@@ -205,7 +208,7 @@ fn each_wanted(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicK
             TopicKey::Name(Arc::from(topic.topic.as_str()))
         };
         for asked in &topic.partitions {
-            let wanted = Wanted {
+            let wanted = PartitionParams {
                 offset: asked.fetch_offset,
                 max_bytes: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
                 leader_epoch: asked.current_leader_epoch,

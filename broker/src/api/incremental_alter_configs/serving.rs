@@ -8,7 +8,7 @@ use milena_crds::mirror::Serving;
 
 use crate::api::{
     Call,
-    describe_configs::{BROKER, check_rights},
+    describe_configs::{BROKER, check_permissions},
 };
 
 /// Returns the mirror's name and the value, if the request sets this key and no other.
@@ -21,7 +21,7 @@ pub fn order(resource: &AlterConfigsResource) -> Option<(&str, &str)> {
 
 /// Updates the KafkaMirror, without waiting for its status to change.
 pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) -> Result<(), Refusal> {
-    check_rights(call, AclOperation::AlterConfigs, BROKER, "").await?;
+    check_permissions(call, AclOperation::AlterConfigs, BROKER, "").await?;
     let (serving, without_source) = match value {
         "Source" => (Serving::Source, false),
         "Here" => (Serving::Here, false),
@@ -33,7 +33,7 @@ pub async fn set(call: &Call, mirror: &str, value: &str, validate_only: bool) ->
     };
     if !validate_only {
         call.node.control.set_serving(mirror, serving, without_source).await?;
-        call.changed(
+        call.audit_change(
             AclOperation::AlterConfigs,
             format_args!("mirror/{mirror}"),
             Some(format_args!("serving={value}")),

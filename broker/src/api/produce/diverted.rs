@@ -22,12 +22,12 @@ use crate::schemas::{Freshness, Schemas};
 /// for an unavailable source.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
-const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 /// Maximum decompressed size of a legacy message set.
 const MAX_IN_MEMORY: usize = 100 << 20;
 
 /// The destination of a batch.
-enum Way {
+enum Route {
     Here(Guard),
     Source(Passage),
 }
@@ -51,7 +51,7 @@ impl Appended {
         let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
         let terms =
             Terms { transactional_id: &id, version: self.call.head.api_version, deadline: self.deadline };
-        let (mut changes, mut pause) = (self.call.node.view_changes(), LOOKS.0);
+        let (mut changes, mut pause) = (self.call.node.view_changes(), POLL_INTERVAL.0);
         let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
         while !waiting.is_empty() {
             changes.mark_unchanged();
@@ -91,7 +91,7 @@ impl Appended {
             }
             if !waiting.is_empty() {
                 let _ = timeout(pause, changes.changed()).await;
-                pause = (pause * 2).min(LOOKS.1);
+                pause = (pause * 2).min(POLL_INTERVAL.1);
             }
         }
     }
@@ -133,14 +133,15 @@ impl Appended {
         terms: &Terms<'_>,
         registry: Freshness,
     ) -> Vec<(Outgoing, Admission)> {
-        let (mut left, mut going, mut asking) = (Vec::new(), Vec::new(), transactions::Asking::default());
+        let (mut left, mut going, mut asking) =
+            (Vec::new(), Vec::new(), transactions::VerificationBuilder::default());
         for batch in batches {
             let replica = &batch.replica;
             if replica.is_mirrored() && replica.is_leader() {
                 match relay.admit(mirrors, &batch, terms) {
                     Admission::Go(passage) => {
                         asking.note_passed_on(&self.call, replica, &batch.header);
-                        going.push((batch, Way::Source(passage)));
+                        going.push((batch, Route::Source(passage)));
                     }
                     otherwise => left.push((batch, otherwise)),
                 }
@@ -148,7 +149,7 @@ impl Appended {
                 left.push((batch, Admission::Hold));
             } else {
                 let guard = asking.note(&self.call, &self.request, replica, &batch.header);
-                going.push((batch, Way::Here(guard)));
+                going.push((batch, Route::Here(guard)));
             }
         }
         let refused = match asking.membership(&self.call, &self.request) {
@@ -166,7 +167,7 @@ impl Appended {
                     left.push((batch, Admission::Hold))
                 }
                 (Some(error), _) => left.push((batch, Admission::Refuse(error))),
-                (None, Way::Here(guard)) => {
+                (None, Route::Here(guard)) => {
                     match append(
                         &self.call,
                         batch.replica.clone(),
@@ -179,7 +180,7 @@ impl Appended {
                         outcome => self.set_outcome(batch.place, outcome),
                     }
                 }
-                (None, Way::Source(passage)) => {
+                (None, Route::Source(passage)) => {
                     match requests
                         .iter_mut()
                         .find(|request| request.iter().all(|(_, other)| other.goes_with(&passage)))
@@ -210,7 +211,7 @@ impl Appended {
     }
 
     /// Waits for the results of the proxied batches. This method is cancel safe.
-    pub(super) async fn come_back(&mut self) {
+    pub(super) async fn await_proxied(&mut self) {
         while let Some(passed) = self.passed.last_mut() {
             if let Ok(Ok(outcomes)) = timeout_at(self.deadline, passed).await {
                 outcomes.into_iter().for_each(|(place, outcome)| self.set_outcome(place, outcome));

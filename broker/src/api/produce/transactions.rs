@@ -14,7 +14,7 @@ use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 
-use super::{super::Call, find, rights::transactional_id};
+use super::{super::Call, authorization::transactional_id, find};
 
 /// First version in which a write implicitly adds the partition to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;
@@ -24,12 +24,12 @@ const KNOWS_ABORTABLE: i16 = 11;
 /// Guard for a partition that was not verified with the coordinator. It matches no leader epoch, so the
 /// client must retry unless its transaction is already open in the partition. This covers a broker that
 /// became leader after it had collected the partitions to verify.
-const NOT_ASKED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
+const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
 /// The step that must precede a transactional append.
 pub enum Joins {
     /// Consult the transaction coordinator.
-    Asked {
+    Verify {
         /// The partitions that the transaction has not written to yet.
         asked: Membership,
         /// The guard for each partition, in request order. Partitions beyond the end use [`guard`].
@@ -41,12 +41,12 @@ pub enum Joins {
 
 /// Collects the partitions to verify with the coordinator.
 #[derive(Default)]
-pub struct Asking {
+pub struct VerificationBuilder {
     partitions: Topics,
     producer: Option<Producer>,
 }
 
-impl Asking {
+impl VerificationBuilder {
     /// Records a batch that will be appended locally, and returns the guard for its append.
     pub fn note(
         &mut self,
@@ -97,7 +97,7 @@ impl Asking {
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {
-        Some(_) if verifies || call.head.api_version >= ADDS_PARTITIONS => NOT_ASKED,
+        Some(_) if verifies || call.head.api_version >= ADDS_PARTITIONS => UNVERIFIED,
         None if verifies => Guard::Open,
         _ => Guard::Epoch,
     }
@@ -115,7 +115,7 @@ pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
         return None;
     }
     let view = call.node.view();
-    let (mut asking, mut guards, mut place) = (Asking::default(), Vec::new(), 0);
+    let (mut asking, mut guards, mut place) = (VerificationBuilder::default(), Vec::new(), 0);
     let mut topics = request.topics();
     while let Some(topic) = topics.topic() {
         let found = find(call, &view, &topic);
@@ -135,7 +135,7 @@ pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
             place += 1;
         }
     }
-    Some(Box::new(Joins::Asked { asked: asking.membership(call, request)?, guards }))
+    Some(Box::new(Joins::Verify { asked: asking.membership(call, request)?, guards }))
 }
 
 fn writer(header: &BatchHeader) -> Producer {
@@ -176,7 +176,11 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
     } else {
         code.err()?
     };
-    Some(PartitionError::new(index, told, "the coordinator did not confirm that the partition is part of the transaction"))
+    Some(PartitionError::new(
+        index,
+        told,
+        "the coordinator did not confirm that the partition is part of the transaction",
+    ))
 }
 
 /// Converts a log error to one that the client can recover from. With one epoch per transaction,

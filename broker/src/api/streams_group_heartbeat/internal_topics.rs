@@ -19,7 +19,7 @@ use milena_coordinators::groups::{
 use milena_mirror_io::Mirrors;
 use tokio::time::timeout;
 
-use crate::api::{Call, create_topics, group_text::text};
+use crate::api::{Call, create_topics, strings::text};
 
 /// Time that a heartbeat waits for creation errors to report. Creation continues in the background
 /// afterwards.
@@ -68,10 +68,10 @@ pub async fn may_have_source_create(call: &Call, mirrors: &Mirrors, member: &Hea
 /// Returns the topics that the client may not create.
 async fn forbidden<'a>(call: &Call, mut names: Vec<&'a str>) -> Vec<&'a str> {
     let (create, kind) = (AclOperation::Create, AclResourceType::Topic);
-    if names.is_empty() || call.may_on_cluster(create).await {
+    if names.is_empty() || call.is_allowed_on_cluster(create).await {
         return Vec::new();
     }
-    call.learn(create, kind, names.iter().copied()).await;
+    call.prefetch_permissions(create, kind, names.iter().copied()).await;
     names.retain(|name| !call.is_allowed(create, kind, name));
     names
 }

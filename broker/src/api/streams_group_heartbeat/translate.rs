@@ -18,7 +18,7 @@ use milena_protocol::messages::{
 
 use crate::api::{
     Call,
-    group_text::{client_host, owned, text},
+    strings::{client_host, owned, text},
 };
 
 /// Rebalance timeout that a client sends if the timeout has not changed.

@@ -7,9 +7,9 @@ fn cache(sessions: usize, partitions: usize) -> SessionCache {
 }
 
 fn session(size: i32) -> Session {
-    use crate::fetch::{TopicKey, Wanted};
+    use crate::fetch::{PartitionParams, TopicKey};
     let mut session = Session::default();
-    let wanted = Wanted { offset: 0, max_bytes: 1, leader_epoch: -1, last_fetched_epoch: -1 };
+    let wanted = PartitionParams { offset: 0, max_bytes: 1, leader_epoch: -1, last_fetched_epoch: -1 };
     for index in 0..size {
         session.push(TopicKey::Name("t".into()), index, wanted);
     }

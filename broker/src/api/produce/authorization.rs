@@ -10,7 +10,7 @@ use super::{super::Call, BY_TOPIC_ID};
 const WRITE: AclOperation = AclOperation::Write;
 
 /// Returns whether Kubernetes must be asked about one of the request's topics or its transactional ID.
-pub fn have_to_be_learnt(call: &Call, request: &ProduceRequest) -> bool {
+pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
     call.rights.asks_kubernetes() && {
         let (topics, id) = (topics(call, request), transactional_id(request));
         call.rights.has_to_learn(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
@@ -19,10 +19,10 @@ pub fn have_to_be_learnt(call: &Call, request: &ProduceRequest) -> bool {
 }
 
 /// Fetches the request's permissions from Kubernetes.
-pub async fn learn(call: &Call, request: &ProduceRequest) {
+pub async fn prefetch(call: &Call, request: &ProduceRequest) {
     let topics = topics(call, request);
-    call.learn(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str)).await;
-    call.learn(WRITE, AclResourceType::TransactionalId, transactional_id(request)).await;
+    call.prefetch_permissions(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str)).await;
+    call.prefetch_permissions(WRITE, AclResourceType::TransactionalId, transactional_id(request)).await;
 }
 
 pub(super) fn transactional_id(request: &ProduceRequest) -> Option<&str> {

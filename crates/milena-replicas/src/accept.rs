@@ -1,4 +1,4 @@
-//! From what a producer sent to the batch that is stored: as it came wherever that is allowed.
+//! Validates a produced batch and prepares it for the log. The batch is stored unchanged whenever possible.
 
 use bytes::Bytes;
 use milena_config::TopicConfig;
@@ -7,46 +7,46 @@ use milena_records::{
     validate_produce,
 };
 
-/// What compressed records may hold where they are needed in memory: for another codec, or from an old message set.
+/// Maximum decompressed size of a batch that has to be recompressed or up-converted.
 const MAX_IN_MEMORY: usize = 100 * 1024 * 1024;
-/// The magic that is stored.
+/// The message format version that logs store.
 const MAGIC: i8 = 2;
 
-/// Version of a Produce request, which says what records it may carry.
+/// The version of a Produce request, which determines the record formats it may carry.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceVersion(pub i16);
 
 impl ProduceVersion {
-    /// Message sets of magic 0 and 1: before the record batches of Kafka 0.11.
+    /// Returns whether the request may carry legacy message sets (formats 0 and 1, before Kafka 0.11).
     pub fn takes_message_sets(self) -> bool {
         self.0 < 3
     }
 
-    /// zstd (KIP-110).
+    /// Returns whether the request may use zstd (KIP-110).
     pub fn takes_zstd(self) -> bool {
         self.0 >= 7
     }
 }
 
-/// A batch that may be stored.
+/// A validated batch.
 pub struct AcceptedBatch {
-    /// The batch's bytes, those of the header as the producer sent them.
+    /// The batch's bytes, still with the producer's header.
     pub bytes: Bytes,
-    /// The header to store, but for offset and leader epoch.
+    /// The header to store. The log fills in the offset and leader epoch.
     pub header: BatchHeader,
 }
 
 impl AcceptedBatch {
-    /// The batch as the log takes it.
+    /// Returns the batch in the form that the log appends.
     pub fn batch(&self) -> Batch<'_> {
         Batch { header: self.header, bytes: &self.bytes }
     }
 }
 
-/// Checks a producer's records and makes them what the topic stores.
+/// Validates a producer's records and converts them to the topic's format, compression and timestamp type.
 ///
 /// # Errors
-/// What Kafka refuses, too.
+/// Fails for records that Kafka also rejects.
 pub fn accept(
     records: Bytes,
     config: &TopicConfig,
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_stored_as_it_came() {
+    fn batch_is_stored_unchanged() {
         let sent = produced(Compression::None);
         let accepted = accept(sent.clone(), &topic(&[]), NEWEST, 2_000).unwrap();
         assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "not copied");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topics_codec_counts() {
+    fn topic_codec_overrides_producer_codec() {
         let config = topic(&[("compression.type", "zstd")]);
         let accepted = accept(produced(Compression::Gzip), &config, NEWEST, 2_000).unwrap();
         assert_eq!(accepted.header.compression().unwrap(), Compression::Zstd);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topics_level_counts() {
+    fn topic_compression_level_is_used() {
         let mut builder = BatchBuilder::new(0);
         for i in 0..2_000u32 {
             let value = format!("{} {}", i % 97, i.wrapping_mul(2_654_435_761) >> 22);
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    /// A batch whose header says that its records are older than they are, as some clients write it.
+    /// Returns a batch whose header has a wrong maximum timestamp, as some clients send it.
     fn mistimed(codec: Compression) -> Bytes {
         let sent = produced(codec);
         let header = restamped_header(&sent, TimestampType::CreateTime, -1).unwrap();
@@ -157,12 +157,12 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_timestamp_is_that_of_the_records_and_the_rest_stays() {
+    fn max_timestamp_is_corrected_without_recompression() {
         for codec in Compression::ALL {
             let sent = mistimed(codec);
             let accepted = accept(sent.clone(), &topic(&[]), NEWEST, 2_000).unwrap();
             assert_eq!(accepted.header.max_timestamp, 1_000, "{codec}");
-            assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "{codec}: not compressed anew");
+            assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "{codec}: not recompressed");
             let stored = [&accepted.header.to_bytes(), &sent[HEADER_LEN..]].concat();
             Batch::parse(&stored).unwrap().verify_crc().unwrap();
 
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_too_new_are_refused_of_every_codec() {
+    fn future_timestamps_are_rejected_for_every_codec() {
         let config = topic(&[("message.timestamp.after.max.ms", "100")]);
         for codec in Compression::ALL {
             assert!(accept(mistimed(codec), &config, NEWEST, 899).is_err(), "{codec}");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn log_append_time_is_the_brokers() {
+    fn log_append_time_uses_the_broker_clock() {
         let config = topic(&[("message.timestamp.type", "LogAppendTime")]);
         let accepted = accept(produced(Compression::None), &config, NEWEST, 2_000).unwrap();
         assert_eq!(accepted.header.max_timestamp, 2_000);

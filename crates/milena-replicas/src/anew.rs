@@ -1,5 +1,5 @@
-//! A replica that copies its whole log anew, from its first record until it is in sync: leaders send to it at a limited rate.
-//! A file beside the log says so, for the broker may restart meanwhile, and another may lead.
+//! Tracks a replica that is rebuilt from an empty log, so that leaders throttle it until it is in sync. A
+//! marker file keeps this state across restarts and leader changes.
 
 use std::{fs, sync::atomic::Ordering};
 
@@ -12,7 +12,7 @@ use super::Partition;
 const NOTE: &str = "copied-anew";
 
 impl Partition {
-    /// Whether this replica began empty, and has not been in sync since.
+    /// Returns whether this replica started empty and has not been in sync since.
     pub fn copies_anew(&self) -> bool {
         if self.state().isr.contains(&self.me) {
             return false;
@@ -25,21 +25,21 @@ impl Partition {
         self.with_log(is_noted).unwrap_or(false)
     }
 
-    /// An empty log gets its first records.
+    /// Creates the marker file when an empty, out-of-sync log gets its first records.
     pub(super) fn note_copy_begun(&self, log: &Log) {
         if self.state().isr.contains(&self.me) {
             return;
         }
         match fs::File::create(log.dir().join(NOTE)) {
             Ok(_) => self.is_copy_noted.store(true, Ordering::Relaxed),
-            Err(error) => debug!(partition = %self.name(), %error, "another leader will not limit this copy"),
+            Err(error) => debug!(partition = %self.name(), %error, "cannot create the marker file; a new leader will not throttle this replica"),
         }
     }
 
-    /// The copy is done where `state` has this replica in sync.
+    /// Removes the marker file if `state` has this replica in the ISR.
     pub(super) fn note_copy_done(&self, log: &Log, state: &PartitionState) {
         if state.isr.contains(&self.me) && self.is_copy_noted.swap(false, Ordering::Relaxed) {
-            // One that stays slows the next restart down, and goes then.
+            // A leftover file only throttles catching up after the next restart, and is removed then.
             let _ = fs::remove_file(log.dir().join(NOTE));
         }
     }

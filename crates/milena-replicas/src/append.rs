@@ -1,4 +1,4 @@
-//! Appends to a replica that leads, and when they count: durable as the topic asks, and on every in-sync replica.
+//! Appends on the leader, and their acknowledgement once they are flushed and replicated as required.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -24,17 +24,18 @@ use crate::{
     stalls::{aside, watched},
 };
 
-/// To look at the records of a larger batch takes so long that others see to the network meanwhile.
+/// Batch size in bytes above which validation runs as blocking work, so that it does not delay other
+/// connections.
 const LONG_CHECK: usize = 1 << 20;
 
-/// An append that was taken.
+/// The result of a successful append.
 #[derive(Clone, Copy, Debug)]
 pub struct Produced {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// Time of the append in milliseconds where the topic stamps records, else -1.
+    /// Time of the append in milliseconds if the topic uses `LogAppendTime`, otherwise -1.
     pub log_append_time_ms: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
@@ -44,21 +45,21 @@ pub struct Produced {
     pub leader_epoch: i32,
 }
 
-/// Which replicas have to have an append before it is acknowledged.
+/// The replicas that must have an append before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// This broker, as durable as the topic asks (`flush.messages`).
+    /// The leader, flushed if `flush.messages` requires it.
     Leader,
     /// Every in-sync replica.
     All,
 }
 
 impl Partition {
-    /// Appends what a producer sent. `all`: the producer wants every in-sync replica to have it.
+    /// Appends a producer's batch. `all` is set for `acks=all`.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, what is wrong with the records, what the log says, or that `guard` does
-    /// not admit them.
+    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records, a storage error, or a transaction that
+    /// `guard` does not allow.
     pub fn produce(
         &self,
         records: Bytes,
@@ -69,7 +70,7 @@ impl Partition {
         self.produce_checked(records, all, version, guard, &|_, _| Ok(()))
     }
 
-    /// As [`Partition::produce`]; where the topic demands schemas, `check_schemas` has to take the batch.
+    /// Like [`Partition::produce`], but calls `check_schemas` first if the topic requires schema validation.
     ///
     /// # Errors
     /// As [`Partition::produce`], or that of `check_schemas`.
@@ -81,7 +82,7 @@ impl Partition {
         guard: Guard,
         check_schemas: &dyn Fn(SchemaDemands, &Batch<'_>) -> Result<(), PartitionError>,
     ) -> Result<Produced, PartitionError> {
-        // A client that asks the wrong broker is told so at once: clients that look for thousands of new leaders ask often.
+        // Reject before validating, because clients retry often while they look for new leaders.
         if !self.is_leader() {
             return Err(self.not_leader());
         }
@@ -98,11 +99,11 @@ impl Partition {
         watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, None))
     }
 
-    /// Appends a batch only if this broker leads in that epoch and the log ends at that offset: a compare-and-swap for a
-    /// writer that decides on all that the log has.
+    /// Appends a batch only if this broker leads in `leader_epoch` and the log ends at `end`. This is a
+    /// compare-and-swap for a writer whose decision depends on the whole log.
     ///
     /// # Errors
-    /// As [`Partition::produce`]; NOT_LEADER_OR_FOLLOWER, too, if epoch or end are others.
+    /// As [`Partition::produce`], and NOT_LEADER_OR_FOLLOWER if the epoch or end offset differs.
     pub fn append_behind(
         &self,
         batch: &[u8],
@@ -116,7 +117,7 @@ impl Partition {
         })
     }
 
-    /// Appends a batch of a coordinator on this broker.
+    /// Appends a batch that a coordinator on this broker wrote.
     ///
     /// # Errors
     /// As [`Partition::produce`].
@@ -124,7 +125,8 @@ impl Partition {
         self.write_guarded_batch(batch, Guard::Epoch)
     }
 
-    /// As [`Partition::write_coordinator_batch`], for a batch that may come after the end of its transaction.
+    /// Like [`Partition::write_coordinator_batch`], for a batch that may arrive after its transaction has
+    /// ended.
     ///
     /// # Errors
     /// As [`Partition::produce`].
@@ -133,10 +135,11 @@ impl Partition {
         watched(|| self.write_as_leader(&batch, Origin::Coordinator, guard, true, clock::now_ms(), None))
     }
 
-    /// Appends the marker that ends a producer's transaction here.
+    /// Appends the marker that ends a producer's transaction in this partition.
     ///
     /// # Errors
-    /// As [`Partition::produce`]; INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED where it comes too late.
+    /// As [`Partition::produce`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
+    /// marker.
     pub fn write_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
         let Marker { producer, .. } = marker;
         let mut batch =
@@ -147,8 +150,8 @@ impl Partition {
         self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
-    /// What a transaction's first records here rest on if its coordinator is asked now; none if it is open here already, or
-    /// another broker leads.
+    /// Returns the guard for a transaction's first append, to be taken before the coordinator is consulted.
+    /// Returns `None` if the transaction is already open here or this broker is not the leader.
     pub fn guard(&self, producer: Producer) -> Option<Guard> {
         let log = self.log.lock();
         let producers = log.as_ref()?.producers();
@@ -165,7 +168,7 @@ impl Partition {
             && self.log.lock().as_ref().is_some_and(|log| !log.producers().knows(producer_id))
     }
 
-    /// Whether a coordinator on this broker may write for a producer, or end its transaction.
+    /// Checks that a local coordinator may write for a producer or, with `marker_epoch`, end its transaction.
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED.
@@ -203,19 +206,19 @@ impl Partition {
         }
         if !guard::admits(guard, &batch.header, open.producers(), epoch) {
             return Err(match guard {
-                // Clients come again after that, and the coordinator is asked again.
+                // Clients retry this error, and the retry consults the coordinator again.
                 Guard::Verified { .. } => {
                     let message =
-                        "the leader has changed meanwhile, or a transaction of this producer has ended";
+                        "the leader changed or the producer's transaction ended during verification";
                     self.error(ResponseError::NotLeaderOrFollower, message)
                 }
-                _ => self.error(ResponseError::InvalidTxnState, "the transaction is not open here"),
+                _ => self.error(ResponseError::InvalidTxnState, "the transaction is not open in this partition"),
             });
         }
         let header = &batch.header;
         let begins_later = origin == Origin::Client && header.base_sequence > 0;
         if begins_later && !open.producers().knows(header.producer_id) && self.early.sends_back(header) {
-            let message = "the producer is not known, and its first records have not come yet";
+            let message = "the batch arrived before the producer's first batch; retry in order";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));
         }
         let waits = open.has_cold_end(now_ms);
@@ -240,33 +243,34 @@ impl Partition {
         })
     }
 
-    /// The leader epoch of what is appended now. `all`: enough replicas have to be in sync.
+    /// Returns the leader epoch for an append. With `all`, it also enforces `min.insync.replicas`.
     pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
         let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {
             return Err(self.not_leader());
         };
         if all && !leader.has_enough_in_sync() {
-            let message = "fewer replicas are in sync than min.insync.replicas asks for";
+            let message = "fewer replicas are in sync than min.insync.replicas requires";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));
         }
         Ok(leader.epoch())
     }
 
-    /// Whether a record could be committed now, as far as `min.insync.replicas` goes.
+    /// Returns false if this is the leader and the ISR is smaller than `min.insync.replicas`.
     pub fn has_enough_in_sync(&self) -> bool {
         self.replica.lock().leader().is_none_or(|leader| leader.has_enough_in_sync())
     }
 
-    /// The log has come further, or is as durable as asked further on.
+    /// Advances the high watermark after an append or a flush.
     pub(super) fn advance(&self) {
         let mut replica = self.replica.lock();
         let moved = self.note_ends(&mut replica, &self.reader());
         self.publish(&replica, moved);
     }
 
-    /// Tells the leader's side how far the log goes, and up to where it is as durable as the topic asks; answers whether
-    /// the high watermark moved. Both are looked up while `replica` is locked: what it is told never goes back.
+    /// Reports the log end offset and the durable offset to the leader state machine, and returns whether the
+    /// high watermark moved. Both offsets are read under the `replica` lock, so the reported values never
+    /// decrease.
     pub(super) fn note_ends(&self, replica: &mut Replica, reader: &LogReader) -> bool {
         let durable_end = reader.durable_end(self.config.load().log.flush_messages);
         let durable_end = self.durable_end.fetch_max(durable_end, Ordering::AcqRel).max(durable_end);
@@ -274,7 +278,7 @@ impl Partition {
         leader.is_some_and(|leader| leader.appended(reader.log_end_offset(), durable_end, clock::steady_ms()))
     }
 
-    /// A flush has ended, well or badly.
+    /// Handles the end of a flush, whether it succeeded or failed.
     pub(super) fn flushed(&self) {
         self.advance();
         self.flush_waiters.wake();
@@ -283,14 +287,15 @@ impl Partition {
         }
     }
 
-    /// Below which offset is committed what was appended here in that leader epoch; none once another broker may have led.
+    /// Returns the offset below which appends from `leader_epoch` are committed, or `None` if another broker
+    /// may have led since.
     pub fn committed_end(&self, leader_epoch: i32) -> Option<i64> {
         let high_watermark = self.high_watermark();
-        // Looked at after the offset: that may be another leader's by now, and only without a break it says something.
+        // Check after reading the offset: it is only meaningful if this broker was still the leader then.
         self.leadership.covers(leader_epoch).then_some(high_watermark)
     }
 
-    /// Whether an append is where `acks` wants it, or never will be acknowledged from here; none while that is open.
+    /// Returns the final result of an append under `acks`, or `None` while it is still pending.
     pub fn acknowledgement(&self, produced: &Produced, acks: Acks) -> Option<Result<(), PartitionError>> {
         let reached = match acks {
             Acks::Leader => self.durable_end.load(Ordering::Acquire),
@@ -300,22 +305,22 @@ impl Partition {
         if is_reached && acks == Acks::Leader {
             return Some(Ok(()));
         }
-        // Looked at after the offset: that may be another leader's by now, and only without a break it says something.
+        // Check after reading the offset: it is only meaningful if this broker was still the leader then.
         if !self.leadership.covers(produced.leader_epoch) {
             return Some(Err(self.not_leader()));
         }
         if is_reached {
             return Some(Ok(()));
         }
-        // What a disk refuses to keep is never acknowledged from here.
+        // After a disk failure the append can never be acknowledged.
         self.reader().check_writable().err().map(|error| Err(self.storage_error(&error)))
     }
 
-    /// Waits until an append is where `acks` wants it. Dropped before its end, it has lost nothing.
+    /// Waits until an append satisfies `acks`. This method is cancel safe.
     ///
     /// # Errors
-    /// KAFKA_STORAGE_ERROR where the disk failed, NOT_LEADER_OR_FOLLOWER once another broker may have led: the record may
-    /// or may not survive.
+    /// KAFKA_STORAGE_ERROR if the disk failed, or NOT_LEADER_OR_FOLLOWER if another broker may have led
+    /// since. The records may or may not survive.
     pub async fn acknowledged(
         &self,
         produced: &Produced,
@@ -332,7 +337,7 @@ impl Partition {
         }
     }
 
-    /// Waits until every in-sync replica has what was appended.
+    /// Waits until every in-sync replica has the appended records.
     ///
     /// # Errors
     /// As [`Partition::acknowledged`].
@@ -349,7 +354,7 @@ mod tests {
     use crate::testing::leads;
 
     #[test]
-    fn an_append_behind_an_offset_needs_that_end_and_that_epoch() {
+    fn conditional_append_checks_end_offset_and_epoch() {
         let partition = leads(4);
         let mut batch = BatchBuilder::new(0);
         batch.append(0, Some(b"k"), None, &[]).unwrap();
@@ -361,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn another_leaders_watermark_commits_nothing_of_a_deposed_one() {
+    fn new_leaders_watermark_does_not_commit_appends_of_a_deposed_leader() {
         let partition = leads(4);
         assert_eq!(partition.committed_end(5), Some(1));
         let led_by = |leader: i32, epoch: i32| {

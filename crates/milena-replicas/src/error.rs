@@ -1,4 +1,4 @@
-//! Why a partition refuses a request.
+//! Per-partition errors for clients.
 
 use std::borrow::Cow;
 
@@ -6,28 +6,28 @@ use kafka_protocol::{ResponseError, error::ParseResponseErrorCode};
 use milena_records::{RecordFault, RecordsError};
 use milena_storage::{ProducerError, StorageError};
 
-/// Kafka's error for a partition, with a message for the client.
+/// A Kafka error for one partition, with a message for the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct PartitionError {
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// Kafka's error code.
     pub code: ResponseError,
-    /// What was wrong, with the wrong value.
+    /// A description of the problem.
     pub message: Cow<'static, str>,
-    /// Leader and leader epoch to go to instead, where that is why (KIP-951).
+    /// The current leader and leader epoch, if the client should go there (KIP-951).
     pub leader: Option<(i32, i32)>,
-    /// Records that are why, by their index in the batch (KIP-467).
+    /// The records that caused the error, by their index in the batch (KIP-467).
     pub records: Vec<(i32, RecordFault)>,
-    /// First offset of the log, -1 where it was not asked: by it producers tell why they are not known.
+    /// The log start offset, or -1 if it does not apply. Producers use it to interpret UNKNOWN_PRODUCER_ID.
     pub log_start_offset: i64,
-    /// A mirror has the say: what was to be written goes to its source, or waits.
+    /// Whether a mirror intercepted the write, which is then proxied to the source or has to wait.
     pub is_diverted: bool,
 }
 
 impl PartitionError {
-    /// An error with that code and message.
+    /// Creates an error from a code and a message.
     pub fn new(partition: i32, code: ResponseError, message: impl Into<Cow<'static, str>>) -> PartitionError {
         PartitionError {
             partition,
@@ -40,20 +40,20 @@ impl PartitionError {
         }
     }
 
-    /// Nothing is appended now, because of a mirror. Clients and coordinators come again after that.
+    /// Returns the retriable error for a write that a mirror intercepts.
     pub fn diverted(partition: i32) -> PartitionError {
-        let message = "the partition belongs to a KafkaMirror, and takes no records here now";
+        let message = "the partition belongs to a KafkaMirror and does not accept writes at the moment";
         let error = PartitionError::new(partition, ResponseError::NotEnoughReplicas, message);
         PartitionError { is_diverted: true, ..error }
     }
 
-    /// The client may not do that with the topic.
+    /// Returns TOPIC_AUTHORIZATION_FAILED.
     pub fn unauthorized(partition: i32) -> PartitionError {
         let code = ResponseError::TopicAuthorizationFailed;
         PartitionError::new(partition, code, "Topic authorization failed.")
     }
 
-    /// The error that a client is given for bytes that are no proper records.
+    /// Converts an error about invalid records.
     pub fn records(partition: i32, error: &RecordsError) -> PartitionError {
         let code = error.kafka_error().code().err().unwrap_or(ResponseError::CorruptMessage);
         let records = match error {
@@ -63,7 +63,7 @@ impl PartitionError {
         PartitionError { records, ..PartitionError::new(partition, code, error.to_string()) }
     }
 
-    /// The error that a client is given for what its log says.
+    /// Converts a storage error.
     pub fn storage(partition: i32, error: &StorageError) -> PartitionError {
         let code = match error {
             StorageError::Records(error) => return PartitionError::records(partition, error),
@@ -71,7 +71,7 @@ impl PartitionError {
             StorageError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
             StorageError::BatchTooLarge { .. } => ResponseError::RecordListTooLarge,
             StorageError::Corrupt { .. } => ResponseError::CorruptMessage,
-            // Retriable: clients try again, and succeed where space returns or another broker leads.
+            // Clients retry this error, and succeed once space is freed or another broker leads.
             _ => ResponseError::KafkaStorageError,
         };
         PartitionError::new(partition, code, error.to_string())

@@ -1,4 +1,4 @@
-//! Followers that wait for records: an append tells the exchange with each of them, and wakes it only where it sleeps.
+//! Notifies replication sessions of changes in a partition. A session's task is woken only if it is asleep.
 
 use std::sync::{
     Arc, Weak,
@@ -8,77 +8,77 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Nothing is to be said.
+/// The partition has no update for the follower.
 const IDLE: u8 = 0;
-/// Something is to be said when something else is.
+/// The partition has an update that can wait for the next response.
 const QUEUED: u8 = 1;
-/// Something is to be said now.
+/// The partition has an update that must be sent now.
 const URGENT: u8 = 2;
 
-/// What one exchange has to say, by the numbers that the follower gave its partitions.
+/// The partitions that have updates for one replication session, by the slot numbers that the follower chose.
 #[derive(Debug, Default)]
 pub struct Signal {
     queue: Mutex<Queue>,
-    /// There is something to be said now.
+    /// Signals an urgent update.
     notify: Notify,
-    /// There is something to be said soon.
+    /// Signals a non-urgent update to an idle session.
     stirred: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     slots: Vec<u32>,
-    /// The exchange says nothing by itself: the first that is to be said soon stirs it.
+    /// Whether the session is idle, so that even a non-urgent update has to wake it.
     idle: bool,
 }
 
 impl Signal {
-    /// Ends once something is to be said now.
+    /// Waits for an urgent update.
     pub async fn woken(&self) {
         self.notify.notified().await;
     }
 
-    /// Ends once something is to be said soon, which was not known at [`Signal::is_quiet`].
+    /// Waits for the first non-urgent update after [`Signal::is_quiet`] returned true.
     pub async fn stirred(&self) {
         self.stirred.notified().await;
     }
 
-    /// Whether nothing is to be said. Then the first that is to be said soon stirs the exchange, and only that one.
+    /// Returns whether no update is queued. If so, the next non-urgent update wakes [`Signal::stirred`] once.
     pub fn is_quiet(&self) -> bool {
         let mut queue = self.queue.lock();
         queue.idle = queue.slots.is_empty();
         queue.idle
     }
 
-    /// Takes all that is to be said; each has to be told that it was taken ([`FollowerSlot::taken`]).
+    /// Takes the slots with updates. The caller must call [`FollowerSlot::taken`] on each.
     pub fn take(&self) -> Vec<u32> {
         std::mem::take(&mut self.queue.lock().slots)
     }
 }
 
-/// One follower of one partition.
+/// One partition in one follower's replication session.
 #[derive(Debug)]
 pub struct FollowerSlot {
     slot: u32,
     follower: i32,
-    /// Where its log begins, as it said last.
+    /// The log start offset that the follower last reported.
     log_start: AtomicI64,
     state: AtomicU8,
     signal: Arc<Signal>,
 }
 
 impl FollowerSlot {
-    /// Says `slot` to that exchange, with the broker `follower`.
+    /// Creates slot number `slot` in the session with broker `follower`.
     pub fn new(slot: u32, follower: i32, signal: Arc<Signal>) -> FollowerSlot {
         FollowerSlot { slot, follower, log_start: AtomicI64::new(-1), state: AtomicU8::new(IDLE), signal }
     }
 
-    /// The follower's log begins there.
+    /// Records the follower's log start offset.
     pub fn begins_at(&self, log_start: i64) {
         self.log_start.store(log_start, Ordering::Release);
     }
 
-    /// There are records, or another role: wakes the exchange unless that is done already.
+    /// Signals new records or a role change, and wakes the session unless it was already woken.
     pub fn urgent(&self) {
         let before = self.state.swap(URGENT, Ordering::AcqRel);
         if before == IDLE {
@@ -89,7 +89,8 @@ impl FollowerSlot {
         }
     }
 
-    /// The high watermark moved: said with the next records, or soon, if none come.
+    /// Signals a new high watermark. It is sent with the next records, or after a short delay if there are
+    /// none.
     pub fn queue(&self) {
         if self.state.compare_exchange(IDLE, QUEUED, Ordering::AcqRel, Ordering::Acquire).is_err() {
             return;
@@ -102,13 +103,13 @@ impl FollowerSlot {
         }
     }
 
-    /// From here on news count again.
+    /// Marks the update as handled, so that the next change queues the slot again.
     pub fn taken(&self) {
         self.state.store(IDLE, Ordering::Release);
     }
 }
 
-/// The followers of one partition.
+/// The replication sessions that follow one partition.
 #[derive(Debug, Default)]
 pub struct Exchanges {
     any: AtomicBool,
@@ -116,7 +117,7 @@ pub struct Exchanges {
 }
 
 impl Exchanges {
-    /// Adds one; it is let go when nothing else holds it.
+    /// Adds a follower's slot. It is dropped from the list once its session ends.
     pub fn add(&self, follower: &Arc<FollowerSlot>) {
         let mut list = self.list.lock();
         list.retain(|follower| follower.strong_count() > 0);
@@ -124,14 +125,14 @@ impl Exchanges {
         self.any.store(true, Ordering::Release);
     }
 
-    /// Where the follower's log begins, as far as it has said; -1 where it has not.
+    /// Returns the log start offset that the follower last reported, or -1 if it has not reported one.
     pub fn log_start_of(&self, follower: i32) -> i64 {
         let list = self.list.lock();
         let its = list.iter().filter_map(Weak::upgrade).filter(|slot| slot.follower == follower);
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
     }
 
-    /// Tells all.
+    /// Calls `tell` on every follower's slot.
     pub fn each(&self, tell: impl Fn(&FollowerSlot)) {
         if self.any.load(Ordering::Acquire) {
             self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| tell(&follower));
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_exchange_is_woken_once() {
+    fn busy_session_is_woken_once() {
         let signal = Arc::new(Signal::default());
         let (one, two) = (FollowerSlot::new(1, 7, signal.clone()), FollowerSlot::new(2, 7, signal.clone()));
         one.queue();
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn watermarks_stir_a_quiet_exchange_once() {
+    fn watermark_updates_wake_an_idle_session_once() {
         let signal = Arc::new(Signal::default());
         let (one, two) = (FollowerSlot::new(1, 7, signal.clone()), FollowerSlot::new(2, 7, signal.clone()));
         one.queue();

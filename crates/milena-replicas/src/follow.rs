@@ -1,4 +1,4 @@
-//! What replicas of one partition do with each other: a leader serves, a follower takes, and the ISR changes.
+//! Replication of one partition: serving followers, applying the leader's responses, and changing the ISR.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -17,35 +17,36 @@ use crate::{
     stalls::{aside, watched},
 };
 
-/// Records of up to so many bytes are brought into memory for a follower: few calls cost less than no copy.
+/// Maximum size in bytes of records that are copied into memory for a follower. Below it, a copy is cheaper
+/// than the system calls for sending from a file.
 const FOLLOWERS_IN_MEMORY: usize = 32 * 1024;
 
-/// What a follower did with an answer.
+/// The effect of a leader's response on a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// Nothing that changes what it asks for.
+    /// The follower's fetch position is unchanged.
     Nothing,
-    /// The follower's log changed: it asks for more.
+    /// The follower's log changed, so it must fetch again.
     Again,
-    /// The follower could not append: to be tried again later.
+    /// The follower could not append, and must retry later.
     Failed,
 }
 
 impl Partition {
-    /// The partition, as its state is kept.
+    /// Returns the key under which the control plane stores this partition's state.
     pub fn key(&self) -> PartitionKey {
         PartitionKey { topic_id: self.topic_id, partition: self.index }
     }
 
-    /// This broker, with the generation of its logs.
+    /// Returns this broker's ID and log generation.
     pub fn member(&self) -> Member {
         self.me
     }
 
-    /// Takes a follower's fetch in: its position counts from here on.
+    /// Processes a follower's fetch and records its position.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
-            // The follower would take this empty log for the partition's.
+            // The follower would mistake this empty log for the partition's content.
             return Served {
                 answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,
@@ -54,12 +55,12 @@ impl Partition {
         }
         let reader = self.reader();
         let mut replica = self.replica.lock();
-        // The follower may have what an append is about to tell of.
+        // The follower may already have records that a concurrent append has not reported yet.
         let moved = self.note_ends(&mut replica, &reader);
         let served = replica.fetch(fetch, &Seen(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
-            warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower knows a newer leader epoch: no longer led from here");
+            warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
             self.leadership.end();
             drop(replica);
             self.announce_change();
@@ -67,8 +68,8 @@ impl Partition {
         served
     }
 
-    /// A follower has left, for another broker leads: requests that wait here hear so, and those that come. Answers whether this
-    /// broker led until now (rule 2).
+    /// Steps down because a follower reported a new leader, and redirects waiting and future requests there
+    /// (rule 2). Returns whether this broker was the leader.
     pub fn step_down_for(&self, successor: Successor) -> bool {
         let led = {
             let _log = self.log.lock();
@@ -85,25 +86,26 @@ impl Partition {
         led
     }
 
-    /// A follower cannot append what it was sent for that fetch; answers whether that is news.
+    /// Records that a follower failed to append the response to `fetch`. Returns false if that was already
+    /// known.
     pub fn follower_cannot_append(&self, fetch: &FollowerFetch) -> bool {
         let news = self.replica.lock().leader_mut().is_some_and(|leader| leader.cannot_append(fetch));
         if news {
-            warn!(partition = %self.name(), follower = fetch.replica.broker, "a follower cannot append: look at its disk");
+            warn!(partition = %self.name(), follower = fetch.replica.broker, "a follower cannot append; check its disk");
         }
         news
     }
 
-    /// Whether this broker leads in that epoch.
+    /// Returns whether this broker is the leader in `epoch`.
     pub fn leads_in(&self, epoch: i32) -> bool {
         self.is_leader() && self.state.load().leader_epoch == epoch
     }
 
-    /// Records for a follower, up to the log's end, and the offset that it asks for when it has them; none where there
-    /// are fewer than `at_least` bytes. Many of them stay in their file.
+    /// Reads records for a follower, up to the log end. Returns them with the follower's next fetch offset,
+    /// or `None` if there are fewer than `at_least` bytes. Large reads are sent from the file.
     ///
     /// # Errors
-    /// What the log says.
+    /// Fails on a storage error.
     pub fn read_for_follower(
         &self,
         offset: i64,
@@ -120,18 +122,18 @@ impl Partition {
         if let Ok(Some(bytes)) = slice.read() {
             return Ok(Some((Records::Memory(bytes), next_offset)));
         }
-        // Truncated meanwhile, or broken: the careful way says which.
+        // The log was truncated or is corrupt. A validating read tells which.
         reader.read(offset, max_bytes, i64::MAX, true)?;
         Ok(None)
     }
 
-    /// Has a follower told of what comes here.
+    /// Registers a follower's slot for notifications about this partition.
     pub fn add_exchange(&self, follower: &Arc<FollowerSlot>) {
         self.exchanges.add(follower);
     }
 
-    /// Whether `flush.messages` asks for the disk to have what is here before this replica says that it has it; then
-    /// `waiter` is woken when that may be so.
+    /// Returns whether `flush.messages` requires a flush before this replica reports its log end offset. If
+    /// so, `waiter` is woken after the next flush.
     pub fn waits_for_disk(&self, waiter: &Arc<Waiter>) -> bool {
         let is_behind = |log: &mut Log| log.durable_end() < log.log_end_offset();
         if !self.with_log(is_behind).unwrap_or(false) || self.reader().check_writable().is_err() {
@@ -139,16 +141,16 @@ impl Partition {
         }
         self.flush_waiters.add(waiter);
         self.with_log(|log| {
-            // What was there before the start was never asked for.
+            // No flush was requested for records from before the restart.
             log.request_flush();
             is_behind(log)
         })
         .unwrap_or(false)
     }
 
-    /// The leader that this replica follows, and what to ask it; none where it does not follow.
+    /// Returns the leader and the next fetch to send to it, or `None` if this replica is not a follower.
     pub fn next_fetch(&self) -> Option<(i32, FollowerFetch)> {
-        // Not while an append is under way.
+        // Wait for any append in progress.
         let log = self.log.lock();
         log.as_ref()?;
         let replica = self.replica.lock();
@@ -156,7 +158,7 @@ impl Partition {
         Some((follower.leader(), follower.next_fetch(&Seen(&self.reader()))))
     }
 
-    /// Takes the leader's answer to `asked`.
+    /// Applies the leader's response to the fetch `asked`.
     pub fn take_answer(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
         watched(|| self.take_watched(asked, answer, records))
     }
@@ -174,11 +176,11 @@ impl Partition {
         let done = match step {
             FollowerStep::Ignore => return Taken::Nothing,
             FollowerStep::Truncate(end) => {
-                info!(partition = %self.name(), from = before, to = end, "cut: the leader's log goes on otherwise");
+                info!(partition = %self.name(), from = before, to = end, "truncating the log where it diverges from the leader's");
                 log.truncate_to(end, now_ms).map(|_| ())
             }
             FollowerStep::StartAt(offset) => {
-                info!(partition = %self.name(), offset, "begun anew: the leader's log begins later");
+                info!(partition = %self.name(), offset, "resetting the log to the leader's log start offset");
                 log.truncate_fully_and_start_at(offset, now_ms)
             }
             FollowerStep::Append => {
@@ -195,7 +197,7 @@ impl Partition {
         if done.is_ok() {
             self.release_hold(log);
         }
-        // This replica may have stood down meanwhile, but follows no other: that takes the log's lock, too.
+        // The replica may have stopped following, but it cannot have a new leader: that needs the log's lock.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
         let watermark = match *answer {
@@ -206,11 +208,12 @@ impl Partition {
         follower.appended(end, watermark);
         let watermark = follower.high_watermark();
         if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark {
-            // Consumers read from followers, too (KIP-392).
+            // Consumers may fetch from followers (KIP-392).
             self.watchers.mark();
         }
         match done {
-            // A request that deletes records waits to hear of it.
+            // A new log start offset counts as a change, because DeleteRecords waits for followers to report
+            // it.
             Ok(())
                 if matches!(answer, LeaderResponse::Records { .. })
                     && records.is_empty()
@@ -221,13 +224,13 @@ impl Partition {
             Ok(()) => Taken::Again,
             Err(error) => {
                 self.storage_error(&error);
-                debug!(partition = %self.name(), %error, "not replicated");
+                debug!(partition = %self.name(), %error, "failed to apply the leader's response");
                 Taken::Failed
             }
         }
     }
 
-    /// The change of the ISR that is due, if one is (rules 1, 5 and 7).
+    /// Returns the ISR change that is due, if any (rules 1, 5 and 7).
     pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> PeerHealth) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
         let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;
@@ -235,7 +238,7 @@ impl Partition {
         Some(change)
     }
 
-    /// An attempt to change the ISR has ended.
+    /// Handles the outcome of an attempt to change the ISR.
     pub fn answered(&self, change: &Change, outcome: Outcome) {
         let mut replica = self.replica.lock();
         let moved = replica.answered(change, outcome);
@@ -245,23 +248,26 @@ impl Partition {
         self.publish(&replica, moved);
     }
 
-    /// Whether [`Partition::propose`] may have something to say as time passes.
+    /// Returns whether the passage of time alone may make [`Partition::propose`] return a change.
     pub fn needs_isr_check(&self) -> bool {
         self.is_leader() && self.replica.lock().leader().is_some_and(|leader| leader.needs_isr_check())
     }
 
-    /// Whether the partition has to be queued for an ISR check; it counts as queued then, until [`Partition::propose`].
+    /// Marks the partition as queued for an ISR check until [`Partition::propose`]. Returns false if it
+    /// already was.
     pub fn queue_for_isr(&self) -> bool {
         !self.isr_queued.swap(true, Ordering::AcqRel)
     }
 
-    /// How many records the slowest replica lacks at least, where this broker leads.
+    /// Returns a lower bound for the slowest follower's lag in records, or 0 if this broker is not the
+    /// leader.
     pub fn replication_lag(&self) -> i64 {
         let slowest = self.replica.lock().leader().and_then(Leader::slowest);
         slowest.map_or(0, |slowest| self.reader().log_end_offset().saturating_sub(slowest))
     }
 
-    /// How many bytes replicas that are being added lack of it, where this broker leads.
+    /// Returns the bytes that replicas being added by a reassignment still lack, or 0 if this broker is not
+    /// the leader.
     pub fn bytes_to_send(&self) -> u64 {
         if !self.is_leader() {
             return 0;
@@ -277,17 +283,17 @@ impl Partition {
             behind.map(|id| leader.follower_end(*id)).collect()
         };
         let reader = self.reader();
-        // A replica that was not heard of lacks everything.
+        // A replica that has not fetched yet lacks everything.
         ends.into_iter().map(|end| reader.bytes_from(end.unwrap_or(0))).sum()
     }
 
-    /// How many in-sync replicas there are beyond `min.insync.replicas`, or lacking, where this broker leads.
+    /// Returns the ISR size minus `min.insync.replicas`, or `None` if this broker is not the leader.
     pub fn spare_in_sync(&self) -> Option<i64> {
         self.replica.lock().leader().map(|leader| leader.spare_in_sync())
     }
 }
 
-/// Appends what a leader sent, and lets go of what the leader has let go of.
+/// Appends the leader's records, and adopts its log start offset.
 fn copy_from_leader(
     log: &mut Log,
     answer: &LeaderResponse,
@@ -296,7 +302,8 @@ fn copy_from_leader(
 ) -> Result<(), StorageError> {
     if !records.is_empty() {
         match log.append_as_follower(records, now_ms) {
-            // The leader's log begins within a batch: an empty log takes the whole of it.
+            // The leader's log starts in the middle of a batch. An empty log restarts at that batch's base
+            // offset.
             Err(StorageError::UnexpectedOffset { expected, got })
                 if got < expected && log.log_start_offset() == log.log_end_offset() =>
             {

@@ -1,15 +1,16 @@
-//! Records that come late, after the marker that has ended their transaction: they would begin one that nothing ends.
+//! Rejects transactional records that arrive after their transaction's marker. They would start a transaction
+//! that never ends.
 
 use milena_coordinators::Guard;
 use milena_records::BatchHeader;
 use milena_storage::ProducerState;
 
-/// Of records whose coordinator is asked now.
+/// Returns a guard that stays valid until the leader changes or the producer's next marker is written.
 pub(super) fn now(producers: &ProducerState, producer_id: i64, leader_epoch: i32) -> Guard {
     Guard::Verified { leader_epoch, last_marker: producers.last_marker(producer_id) }
 }
 
-/// Whether a batch may be appended now.
+/// Returns whether `guard` allows appending the batch.
 pub(super) fn admits(
     guard: Guard,
     batch: &BatchHeader,
@@ -43,9 +44,9 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_comes_after_the_marker_of_its_transaction_is_refused() {
+    fn record_after_its_transaction_marker_is_rejected() {
         let partition = leads(4);
-        // Of a producer that is new here, and of one that has ended a transaction here before.
+        // First a producer that is new to the partition, then one that has completed a transaction in it.
         for sequence in [0, 1] {
             let asked = partition.guard(PRODUCER).unwrap();
             end_transaction(&partition);

@@ -1,4 +1,4 @@
-//! Which replicas this broker has open.
+//! The set of replicas that this broker hosts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,12 @@ use uuid::Uuid;
 
 use super::Partition;
 
-/// This broker's replicas, by topic id. Clones share all that does not change.
+/// This broker's replicas by topic ID. Clones share their unchanged parts.
 #[derive(Clone, Default)]
 pub struct Hosted {
     topics: HashMap<Uuid, Arc<HostedTopic>>,
-    /// Topics of which some partition is not served. They are asked for with each new picture, however many topics there are.
+    /// Topics with a partition that cannot be served. Every metadata update needs them, so this avoids
+    /// scanning all topics.
     lacking: HashSet<Uuid>,
 }
 
@@ -24,24 +25,24 @@ pub struct Hosted {
 pub struct HostedTopic {
     /// Open replicas, by partition.
     pub open: BTreeMap<i32, Arc<Partition>>,
-    /// Partitions whose log could not be opened; the broker's log says why.
+    /// Partitions whose log could not be opened. The cause is logged.
     pub failed: BTreeSet<i32>,
-    /// Partitions whose log directory is out of service, and why.
+    /// Partitions whose log directory is offline, with the reason.
     pub offline: BTreeMap<i32, Arc<str>>,
 }
 
 impl Hosted {
-    /// An open replica.
+    /// Returns an open replica.
     pub fn partition(&self, topic: Uuid, index: i32) -> Option<&Arc<Partition>> {
         self.topics.get(&topic)?.open.get(&index)
     }
 
-    /// The replicas of a topic.
+    /// Returns the replicas of a topic.
     pub fn topic(&self, id: Uuid) -> Option<&Arc<HostedTopic>> {
         self.topics.get(&id)
     }
 
-    /// Puts the replicas of a topic in the place of those before.
+    /// Replaces the replicas of a topic.
     pub fn put(&mut self, id: Uuid, topic: Arc<HostedTopic>) {
         match topic.failed.is_empty() && topic.offline.is_empty() {
             true => self.lacking.remove(&id),
@@ -50,18 +51,18 @@ impl Hosted {
         self.topics.insert(id, topic);
     }
 
-    /// Takes a topic out; what was open comes back.
+    /// Removes a topic and returns its replicas.
     pub fn remove(&mut self, id: Uuid) -> Option<Arc<HostedTopic>> {
         self.lacking.remove(&id);
         self.topics.remove(&id)
     }
 
-    /// All open replicas.
+    /// Returns all open replicas.
     pub fn replicas(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.topics.values().flat_map(|topic| topic.open.values())
     }
 
-    /// Numbers of replicas that are open, that lead, and that cannot be served.
+    /// Returns the number of open replicas, of leaders, and of replicas that cannot be served.
     pub fn counts(&self) -> (usize, usize, usize) {
         self.topics.values().fold((0, 0, 0), |(open, leading, unserved), topic| {
             let leaders = topic.open.values().filter(|replica| replica.is_leader()).count();
@@ -69,12 +70,12 @@ impl Hosted {
         })
     }
 
-    /// Number of replicas whose log could not be opened, which is tried again.
+    /// Returns the number of replicas whose log could not be opened. The broker keeps retrying them.
     pub fn failed(&self) -> usize {
         self.lacking().map(|(_, topic)| topic.failed.len()).sum()
     }
 
-    /// The partitions that are this broker's and that it cannot serve.
+    /// Returns the partitions that are assigned to this broker but cannot be served.
     pub fn unserved(&self) -> impl Iterator<Item = PartitionKey> {
         self.lacking().flat_map(|(id, topic)| {
             let all = topic.failed.iter().chain(topic.offline.keys());
@@ -86,7 +87,7 @@ impl Hosted {
         self.lacking.iter().filter_map(|id| Some((id, self.topics.get(id)?)))
     }
 
-    /// Takes the replicas that `lost` names out of service. They come back, and serve no request any more.
+    /// Takes the replicas that `lost` selects offline, and returns them.
     pub fn take_offline(
         &mut self,
         reason: &Arc<str>,
@@ -115,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_served_is_known_until_it_is_or_goes() {
+    fn unserved_partitions_are_listed_until_recovered_or_removed() {
         let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
         let mut hosted = Hosted::default();
         let unserved = |hosted: &Hosted| {

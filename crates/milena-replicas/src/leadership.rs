@@ -1,14 +1,15 @@
-//! Since when this broker leads a partition, told without a lock.
+//! A lock-free record of how long this broker has been a partition's leader.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The leader epochs in which this broker has led one after the other, up to this one: no other broker has led between them, and
-/// nothing that it appended in them was cut off.
+/// The range of consecutive leader epochs, up to the current one, in which this broker has led. No other
+/// broker led in between, so nothing appended in these epochs was truncated.
 #[derive(Debug, Default)]
 pub struct LeadershipEpochs(AtomicU64);
 
 impl LeadershipEpochs {
-    /// This broker leads in that epoch, which goes on with the one before where there is none between them.
+    /// Records that this broker leads in `epoch`. The range is extended if `epoch` directly follows it, and
+    /// restarts otherwise.
     pub fn begin(&self, epoch: i32) {
         let since = self.epochs().filter(|(_, last)| last.checked_add(1) == Some(epoch));
         let since = since.map_or(epoch, |(since, _)| since);
@@ -16,30 +17,31 @@ impl LeadershipEpochs {
         self.0.store((since << 32) | (last + 1), Ordering::Release);
     }
 
-    /// Ends the leadership unless that epoch is the next one: before anything is shown that belongs to the next leadership.
+    /// Ends the leadership unless `epoch` directly follows it. Call this before publishing any state of the
+    /// new epoch.
     pub fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();
         }
     }
 
-    /// This broker does not lead any more; answers whether it did.
+    /// Ends the leadership, and returns whether there was one.
     pub fn end(&self) -> bool {
         self.0.swap(0, Ordering::AcqRel) != 0
     }
 
-    /// Whether this broker leads.
+    /// Returns whether this broker is the leader.
     pub fn is_leader(&self) -> bool {
         self.0.load(Ordering::Acquire) != 0
     }
 
-    /// Whether this broker has led without a break since that epoch. A move that ends begins a leader epoch and changes no leader,
-    /// and no producer needs to notice.
+    /// Returns whether this broker has led without interruption since `epoch`. Completing a reassignment
+    /// raises the epoch without changing the leader, and must not fail pending writes.
     pub fn covers(&self, epoch: i32) -> bool {
         self.epochs().is_some_and(|(since, last)| (since..=last).contains(&epoch))
     }
 
-    /// The first and the last epoch.
+    /// Returns the first and the last epoch of the range.
     fn epochs(&self) -> Option<(i32, i32)> {
         let both = self.0.load(Ordering::Acquire);
         let last = u32::try_from(both & u64::from(u32::MAX)).ok()?.checked_sub(1)?;

@@ -1,4 +1,20 @@
-//! This broker's replicas: their logs, and what clients may do with them.
+//! A broker's partition replicas. This crate joins a log (`milena-storage`) with its replication state
+//! machine (`milena-replication`) and its records in a bucket (`milena-archive`), and serves appends and
+//! reads.
+//!
+//! # Main types
+//!
+//! - [`Partition`] is one replica.
+//! - [`Hosted`] is the set of replicas on this broker.
+//! - [`View`] pairs that set with the cluster metadata. Each request works on one immutable view.
+//!
+//! # Invariants
+//!
+//! - A partition's log lock is taken before its replication lock. Reads and waits for an acknowledgement
+//!   never take the log lock.
+//! - Consumers see only records below the high watermark (rule 4).
+//! - An `acks=all` write succeeds only if this broker has led without interruption since the append.
+//! - An unavailable bucket is never treated as an empty one (rules 18 and 20).
 
 mod accept;
 mod anew;

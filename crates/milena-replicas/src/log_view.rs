@@ -1,9 +1,9 @@
-//! A log as replication looks at it.
+//! Adapts a log for the replication state machines.
 
 use milena_replication::LogView;
 use milena_storage::LogReader;
 
-/// What the state machines see of a log.
+/// A [`LogView`] of a log on disk.
 pub struct Seen<'a>(pub &'a LogReader);
 
 impl LogView for Seen<'_> {

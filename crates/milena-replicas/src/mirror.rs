@@ -1,5 +1,5 @@
-//! A replica of a KafkaMirror. While its state names the mirror, the leader appends what it fetched from the source, and
-//! nothing else; on the way back clients' writes are held.
+//! Replicas of mirrored topics. While a partition's state names a KafkaMirror, its leader appends only
+//! records that it fetched from the source. During a failback, client writes are paused.
 
 use std::sync::{
     Arc,
@@ -17,22 +17,23 @@ use parking_lot::Mutex;
 use super::{Partition, PartitionError, exchanges::FollowerSlot};
 use crate::{clock, stalls::watched};
 
-/// Which writes of clients wait.
+/// The client writes that are paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// None.
+    /// No writes.
     Nothing = 0,
-    /// Those outside of transactions.
+    /// Non-transactional writes.
     Plain = 1,
-    /// All but those of a transaction that is open in the partition, which has to end.
+    /// All writes, except those of transactions that are already open in the partition and must be able to
+    /// finish.
     All = 2,
 }
 
-/// Changes with the lock of the log: an append sees the old or the new.
+/// A replica's mirror state. It changes only under the log's lock, so it is stable during an append.
 pub(super) struct Mirroring {
     follows: AtomicBool,
     hold: AtomicU8,
-    /// Where the log ended at the cut; -1 where this process did not see that.
+    /// Log end offset at the cutover, or -1 if this process did not observe the cutover.
     cut_at: AtomicI64,
     /// The transactions that were last seen open at the source.
     pub(super) placeholders: Mutex<Vec<Placeholder>>,
@@ -48,14 +49,15 @@ impl Mirroring {
         }
     }
 
-    /// Retention is the source's: the log begins where that one does, whatever segments and clocks are here.
+    /// Returns the log config. Local retention is off while mirroring, because the log start offset follows
+    /// the source's.
     pub(super) fn log_config(&self, config: &TopicConfig) -> Arc<LogConfig> {
         let mut log = config.log.clone();
         log.cleanup_delete &= !self.follows.load(Ordering::Acquire);
         Arc::new(log)
     }
 
-    /// Whether a client's or a coordinator's batch may be appended.
+    /// Returns whether a client's or coordinator's batch may be appended.
     pub(super) fn admits(&self, batch: &BatchHeader, origin: Origin, producers: &ProducerState) -> bool {
         !self.follows.load(Ordering::Acquire) && (origin != Origin::Client || !self.holds(batch, producers))
     }
@@ -71,17 +73,17 @@ impl Mirroring {
 }
 
 impl Partition {
-    /// Whether the source of a mirror decides what the log holds.
+    /// Returns whether the log is a copy of a mirror's source.
     pub fn is_mirrored(&self) -> bool {
         self.mirroring.follows.load(Ordering::Acquire)
     }
 
-    /// Whether clients' writes may have to go to the source, or to wait.
+    /// Returns whether client writes may have to be proxied to the source or paused.
     pub fn diverts_writes(&self) -> bool {
         self.is_mirrored() || self.mirroring.hold.load(Ordering::Acquire) != Hold::Nothing as u8
     }
 
-    /// Acts on what a new state says of a mirror.
+    /// Starts or stops mirroring according to a new partition state.
     pub(super) fn note_mirror(&self, log: &mut Log, state: &PartitionState) {
         let follows = state.mirror.is_some();
         if self.mirroring.follows.swap(follows, Ordering::AcqRel) == follows {
@@ -93,12 +95,12 @@ impl Partition {
         log.set_config(self.mirroring.log_config(&self.config.load()));
     }
 
-    /// Where the log ended at the cut, if this process saw that.
+    /// Returns the log end offset at the cutover, if this process observed it.
     pub fn cut_at(&self) -> Option<i64> {
         Some(self.mirroring.cut_at.load(Ordering::Acquire)).filter(|end| *end >= 0)
     }
 
-    /// Has these writes wait, until another call or until the partition follows the source again.
+    /// Pauses these writes until the next call, or until the partition is mirrored again.
     pub fn hold_writes(&self, hold: Hold) {
         if self.mirroring.hold.load(Ordering::Acquire) != hold as u8 {
             let _log = self.log.lock();
@@ -107,12 +109,12 @@ impl Partition {
         }
     }
 
-    /// Whether a client's batch has to wait now.
+    /// Returns whether a client's batch is paused.
     pub fn holds(&self, batch: &BatchHeader) -> bool {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
 
-    /// The log's end, once no client can move it: all writes are held, and no transaction is open.
+    /// Returns the log end offset if it is final: all writes are paused and no transaction is open.
     pub fn held_end(&self) -> Option<i64> {
         self.with_log(|log| {
             let is_held = self.mirroring.hold.load(Ordering::Acquire) == Hold::All as u8;
@@ -120,22 +122,24 @@ impl Partition {
         })?
     }
 
-    /// Whether a batch in the midst of what a producer sends is the first that is seen of it.
+    /// Returns whether the batch has a nonzero sequence number although its producer is unknown here.
     pub fn begins_later(&self, batch: &BatchHeader) -> bool {
         batch.base_sequence > 0
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Whether such a batch is to be sent again, as it may have overtaken the producer's first one.
+    /// Returns whether such a batch must be retried, because it may have overtaken the producer's first
+    /// batch.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }
 
-    /// Appends batches of the source, which carry `leader_epoch`, to a log that ends at `end`. The first one may begin below
-    /// the start of an empty log.
+    /// Appends batches from the source, stamped with `leader_epoch`, to a log that ends at `end`. If the log
+    /// is empty, the first batch may start below the log start offset.
     ///
     /// # Errors
-    /// The partition is not led here in that epoch, is not mirrored or ends elsewhere; what the log says.
+    /// Fails if this broker does not lead in that epoch, the partition is not mirrored, the log ends
+    /// elsewhere, or on a storage error.
     pub fn store_mirrored(&self, batches: &[u8], end: i64, leader_epoch: i32) -> Result<(), PartitionError> {
         self.change_mirrored(end, leader_epoch, |log, now_ms| {
             match log.append_as_follower(batches, now_ms) {
@@ -154,7 +158,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Empties a log that ends at `end`, for the source's begins behind that, at `start`.
+    /// Empties a log that ends at `end` and restarts it at `start`, the source's later log start offset.
     ///
     /// # Errors
     /// As [`Partition::store_mirrored`].
@@ -177,11 +181,11 @@ impl Partition {
             let found = (self.epoch_to_append_in(false)?, self.is_mirrored(), open.log_end_offset());
             if found != (leader_epoch, true, end) {
                 return Err(
-                    self.error(ResponseError::FencedLeaderEpoch, "the partition has changed meanwhile")
+                    self.error(ResponseError::FencedLeaderEpoch, "the partition changed during the append")
                 );
             }
             let changed = change(open, clock::now_ms());
-            // Also after an error: what came before a bad batch is in the log.
+            // Advance even after an error, because the batches before the invalid one were appended.
             self.advance();
             drop(log);
             self.exchanges.each(FollowerSlot::urgent);
@@ -189,7 +193,7 @@ impl Partition {
         })
     }
 
-    /// Lets the log begin where the source's does, as far as it is committed.
+    /// Raises the log start offset to the source's, but not above the high watermark.
     pub fn follow_log_start(&self, source_start: i64) {
         let start = source_start.min(self.high_watermark());
         let on_disk = self.reader().log_start_offset();
@@ -206,7 +210,7 @@ impl Partition {
     }
 }
 
-/// The leader epoch goes with the records, and is needed again.
+/// Restarts the log at `start`. Truncation also drops the leader epoch, so it is assigned again.
 fn begin_anew(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Result<(), StorageError> {
     log.truncate_fully_and_start_at(start, now_ms)?;
     log.assign_epoch(leader_epoch)
@@ -243,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn either_the_source_decides_or_this_cluster() {
+    fn log_accepts_either_mirrored_or_local_writes() {
         let partition = leads(4);
         let has_retention = || partition.with_log(|log| log.config().cleanup_delete).unwrap();
         assert!(partition.store_mirrored(&fetched(1), 1, 5).is_err());

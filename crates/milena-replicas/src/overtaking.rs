@@ -1,21 +1,23 @@
-//! A producer's second request that comes before its first. Both were on their way when a leader began, and it refused the
-//! first: were the second taken, the first would never follow.
+//! Keeps a producer's second request from overtaking its first. If both are in flight while a leader starts,
+//! the leader may reject the first. Accepting the second would then make the first one's retry out of order
+//! forever.
 
 use std::collections::HashMap;
 
 use milena_records::BatchHeader;
 use parking_lot::Mutex;
 
-/// So many producers are remembered.
+/// Maximum number of producers tracked per partition.
 const MAX_EARLY_PRODUCERS: usize = 1000;
 
-/// What was refused for coming too early: epoch and sequence by producer id.
+/// The epoch and sequence number of the batch last rejected as too early, by producer ID.
 #[derive(Default)]
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
-    /// Whether a batch in the midst of what a producer sends, which the log does not know, is to be sent again. Clients do
-    /// that in order: one that comes twice overtakes nothing. The log has forgotten what lies before it.
+    /// Returns whether to reject a batch with a nonzero sequence number from an unknown producer. Clients
+    /// retry in order, so a batch that arrives a second time has overtaken nothing: the log has only
+    /// forgotten the producer.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();
@@ -24,7 +26,7 @@ impl EarlyBatches {
                 early.remove(&batch.producer_id);
                 return false;
             }
-            // The earliest of several requests on their way is the one that the producer begins with again.
+            // Keep the lowest sequence number in flight, because the producer retries that batch first.
             Some(first) if first.0 == sent.0 && first.1 < sent.1 => return true,
             _ => {}
         }
@@ -52,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overtakes_a_producers_first_request_is_taken_after_it() {
+    fn overtaking_batch_is_accepted_after_the_first() {
         let partition = leads(4);
         assert_eq!(append(&partition, 7, 1), Err(ResponseError::NotEnoughReplicas));
         assert_eq!(append(&partition, 7, 0), Ok(1));
@@ -60,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_that_is_forgotten_goes_on() {
+    fn forgotten_producer_continues_after_a_retry() {
         let partition = leads(4);
         assert_eq!(append(&partition, 7, 5), Err(ResponseError::NotEnoughReplicas));
         assert_eq!(append(&partition, 7, 6), Err(ResponseError::NotEnoughReplicas));

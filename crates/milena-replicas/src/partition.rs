@@ -1,4 +1,4 @@
-//! One replica of a partition: its log, its part in replication, and what clients may do with it.
+//! One replica of a partition: its log and its replication state.
 
 use std::{
     borrow::Cow,
@@ -33,66 +33,67 @@ use super::{
 };
 use crate::clock;
 
-/// Trouble with a log is told once in so many milliseconds.
+/// Minimum interval between log lines about a partition's storage errors.
 const COMPLAINT_INTERVAL_MS: i64 = 10_000;
 
-/// One replica, on this broker. Appends take the lock of its log, over their I/O; what replicas tell each other takes the lock
-/// of its part in replication, and a read, or a wait for an acknowledgement, takes none.
+/// A replica on this broker. An append holds the log's lock during its I/O. Replication messages take only
+/// the replication lock. Reads and waits for an acknowledgement take neither.
 pub struct Partition {
-    /// Kafka's name of the topic.
+    /// The topic's name.
     pub topic: Arc<str>,
-    /// The topic's id.
+    /// The topic's ID.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// The partition index.
     pub index: i32,
-    /// What clients write and read here.
+    /// Byte counters for client traffic.
     pub traffic: Traffic,
-    /// This broker, and the generation of its log.
+    /// This broker's ID and log generation.
     pub(super) me: Member,
     pub(super) config: ArcSwap<TopicConfig>,
     pub(super) state: ArcSwap<PartitionState>,
-    /// The broker that leads instead, as a follower has told that left; it counts until a state of that epoch is acted on.
+    /// A new leader that a departing follower reported. It applies until a state with that epoch arrives.
     pub(super) successor: ArcSwapOption<Successor>,
-    /// Another one once the log has moved to another directory.
+    /// Replaced when the log moves to another directory.
     reader: ArcSwap<LogReader>,
-    /// Itself, for listeners.
+    /// A weak reference to this partition, for callbacks.
     myself: OnceLock<Weak<Partition>>,
-    /// There until this replica is closed or deleted.
+    /// `None` after the replica is closed or deleted.
     pub(super) log: Mutex<Option<Log>>,
-    /// The replica's part in replication. Where both are needed the log comes first; only a new leader does I/O meanwhile.
+    /// The replication state machine. Lock it after `log`. The only I/O under this lock happens when the
+    /// replica becomes leader.
     pub(super) replica: Mutex<Replica>,
     pub(super) high_watermark: AtomicI64,
-    /// Changes with the lock of `replica`.
+    /// Changed only under the `replica` lock.
     pub(super) leadership: LeadershipEpochs,
-    /// Records below are as durable as the topic asks for.
+    /// Offset below which records are flushed as `flush.messages` requires.
     pub(super) durable_end: AtomicI64,
-    /// When the log's trouble was told last: clients try again many times a second.
+    /// Time at which a storage error was last logged. Clients retry many times per second.
     complained_at_ms: AtomicI64,
-    /// Whether records were found that cannot be served because what is on disk is not what was written.
+    /// Whether corrupt records were found on disk.
     damaged: AtomicBool,
     pub(super) waiters: Waiters,
-    /// Requests that wait for the disk.
+    /// Requests that wait for a flush.
     pub(super) flush_waiters: Waiters,
-    /// Fetches of consumers, which read up to the high watermark.
+    /// Consumer fetches, which wait for the high watermark.
     pub(super) watchers: Watchers,
-    /// Exchanges with followers.
+    /// Replication sessions of the followers.
     pub(super) exchanges: Exchanges,
-    /// The partition is queued for an ISR check.
+    /// Whether the partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
-    /// A file beside the log says that it is copied anew.
+    /// Whether the marker file for a rebuilt replica exists.
     pub(super) is_copy_noted: AtomicBool,
-    /// Batches of producers that the log does not know.
+    /// Batches of unknown producers that were rejected as too early.
     pub(super) early: EarlyBatches,
-    /// What a KafkaMirror means for appends.
+    /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
-    /// Its part in the bucket, where the broker has one.
+    /// The partition's records in the bucket, if the broker has one.
     pub(super) archived: Option<Arc<ArchivedLog>>,
     /// Whether the partition has records in the bucket.
     pub(super) remote: Remote,
 }
 
 impl Partition {
-    /// A replica over an open log. It neither leads nor follows until [`Partition::act_on`].
+    /// Creates a replica from an open log. It neither leads nor follows until [`Partition::act_on`].
     pub fn new(
         topic: Arc<str>,
         topic_id: Uuid,
@@ -107,7 +108,7 @@ impl Partition {
             log.set_config(mirroring.log_config(&config));
         }
         let reader = log.reader();
-        // In what is there this broker may have led (rule 10).
+        // This broker may have been the leader in the log's latest epoch (rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
         Partition {
             topic,
@@ -140,12 +141,13 @@ impl Partition {
         }
     }
 
-    /// How far the log has been compacted; none where it is not compacted, or closed.
+    /// Returns the offset up to which the log is compacted, or `None` if the log is closed or not a compacted
+    /// one.
     pub fn cleaned_to(&self) -> Option<i64> {
         self.with_log(|log| log.config().cleanup_compact.then(|| log.first_dirty_offset())).flatten()
     }
 
-    /// The log was known to be committed up to `offset` when that was written down last.
+    /// Restores the high watermark from a checkpoint.
     #[must_use]
     pub fn committed_to(self, offset: i64) -> Partition {
         let known = offset.min(self.reader().log_end_offset());
@@ -153,7 +155,8 @@ impl Partition {
         self
     }
 
-    /// An earlier life of this broker led it in that leader epoch, whatever its log knows of that (rule 10).
+    /// Records that a previous incarnation of this broker led in `epoch`, even if the log does not show it
+    /// (rule 10).
     #[must_use]
     pub fn led_before(mut self, epoch: i32) -> Partition {
         let replica = self.replica.get_mut();
@@ -161,10 +164,10 @@ impl Partition {
         self
     }
 
-    /// For many to use, and told of the flushes of its log.
+    /// Wraps the replica in an `Arc`, and subscribes it to the events of its log and bucket.
     pub fn share(self) -> Arc<Partition> {
         let partition = Arc::new(self);
-        // Set once, here.
+        // This cannot fail, because the cell is set only here.
         let _ = partition.myself.set(Arc::downgrade(&partition));
         partition.with_log(|log| partition.listen(log));
         partition.listen_to_bucket();
@@ -180,12 +183,12 @@ impl Partition {
         });
     }
 
-    /// The settings in force.
+    /// Returns the current topic config.
     pub fn config(&self) -> Arc<TopicConfig> {
         self.config.load_full()
     }
 
-    /// Puts other settings in force, from the next append on.
+    /// Replaces the topic config. It applies from the next append on.
     pub fn set_config(&self, config: Arc<TopicConfig>) {
         let mut log = self.log.lock();
         if let Some(log) = &mut *log {
@@ -200,7 +203,8 @@ impl Partition {
         self.publish(&replica, moved);
     }
 
-    /// Raises the log start offset to `offset`, -1 for the high watermark; answers the new one.
+    /// Raises the log start offset to `offset`, or to the high watermark for -1. Returns the new log start
+    /// offset.
     ///
     /// # Errors
     /// OFFSET_OUT_OF_RANGE beyond the high watermark.
@@ -233,8 +237,8 @@ impl Partition {
         Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
-    /// The lowest offset at which a log of this partition begins, of the leader's and those of the other replicas that
-    /// are up (`is_up`): no replica that may lead next has what lies before it. -1 where one has not said so yet.
+    /// Returns the lowest log start offset among the leader and the live replicas (`is_up`), so that no
+    /// possible next leader has earlier records. Returns -1 if a replica has not reported its offset yet.
     pub fn low_watermark(&self, is_up: impl Fn(i32) -> bool) -> i64 {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
@@ -242,22 +246,22 @@ impl Partition {
         lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
     }
 
-    /// The high watermark: consumers read below it.
+    /// Returns the high watermark. Consumers can read the records below it.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// Whether this broker leads.
+    /// Returns whether this broker is the leader.
     pub fn is_leader(&self) -> bool {
         self.leadership.is_leader()
     }
 
-    /// The newest state that this replica acts on.
+    /// Returns the latest partition state that this replica has applied.
     pub fn state(&self) -> Arc<PartitionState> {
         self.state.load_full()
     }
 
-    /// The leader, and its leader epoch, by the newest that this replica was told; none where there is no leader.
+    /// Returns the latest known leader and leader epoch, or `None` if there is no leader.
     pub fn leader(&self) -> Option<Successor> {
         let state = self.state.load();
         let told = self.successor.load_full().filter(|told| told.epoch > state.leader_epoch);
@@ -265,28 +269,28 @@ impl Partition {
         told.map(|told| *told).or_else(known)
     }
 
-    /// Reads of this replica's log.
+    /// Returns a reader for this replica's log.
     pub fn reader(&self) -> Arc<LogReader> {
         self.reader.load_full()
     }
 
-    /// Wakes `waiter` once, when the high watermark advances or another broker leads.
+    /// Wakes `waiter` once, when the high watermark advances or the leader changes.
     pub fn wake_on_advance(&self, waiter: &Arc<Waiter>) {
         self.waiters.add(waiter);
     }
 
-    /// From now on changes of what a consumer can read mark `slot` in `mailbox`. What is there already marks nothing: look
-    /// after this call.
+    /// Marks `slot` in `mailbox` whenever the readable records change. Earlier changes are not marked, so
+    /// read after this call.
     pub fn watch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.add(mailbox, slot);
     }
 
-    /// Takes a watch back.
+    /// Removes a watch.
     pub fn unwatch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.remove(mailbox, slot);
     }
 
-    /// Requests that wait or watch here have to look elsewhere, perhaps.
+    /// Wakes all waiting requests and replication sessions, so that they check the partition's state again.
     pub fn announce_change(&self) {
         self.waiters.wake();
         self.flush_waiters.wake();
@@ -294,16 +298,16 @@ impl Partition {
         self.exchanges.each(FollowerSlot::urgent);
     }
 
-    /// Runs housekeeping on the log, with its lock held: for work that does little I/O. None once it is closed.
+    /// Runs `work` under the log's lock, so it should do little I/O. Returns `None` if the log is closed.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut Log) -> T) -> Option<T> {
         self.log.lock().as_mut().map(work)
     }
 
-    /// Puts the log that `swap` makes of this one in its place, and gives this one back; none where this replica is
+    /// Replaces the log with the result of `swap`, and returns the old one, or `None` if the replica is
     /// closed. Appends wait meanwhile.
     ///
     /// # Errors
-    /// What `swap` says; nothing has changed then.
+    /// The error of `swap`. Nothing is changed then.
     pub fn swap_log(
         &self,
         swap: impl FnOnce(&Log) -> Result<Log, StorageError>,
@@ -316,22 +320,22 @@ impl Partition {
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);
         drop(guard);
-        // What the log has is on disk.
+        // The new log is fully flushed.
         self.flushed();
         self.announce_change();
         Ok(Some(old))
     }
 
-    /// How far this log goes, for a recovery election in the leader epoch `stored`; none while this replica does not know
-    /// of it, or where there is a leader (rule 8).
+    /// Reports the log's end for a recovery election in leader epoch `stored` (rule 8). Returns `None` if
+    /// this replica has not seen that epoch or the partition has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // Nothing is being appended while both are held, nor is from then on.
+        // With both locks held no append is in progress, and without a leader none can follow.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &Seen(&self.reader()))
     }
 
-    /// Stops leading, whatever broker leads instead.
+    /// Gives up leadership without knowing the next leader.
     pub fn suspend(&self) {
         let led = {
             let _log = self.log.lock();
@@ -340,12 +344,12 @@ impl Partition {
             self.leadership.end()
         };
         if led {
-            warn!(partition = %self.name(), "no longer led from here: its state is not known any more");
+            warn!(partition = %self.name(), "the partition's state is no longer known; giving up leadership");
         }
         self.announce_change();
     }
 
-    /// Refuses every leader epoch up to `known` from now on, and answers up to which (rule 13).
+    /// Rejects all leader epochs up to `known` from now on, and returns the highest rejected epoch (rule 13).
     pub fn freeze(&self, known: i32) -> i32 {
         let refuses = {
             let _log = self.log.lock();
@@ -357,7 +361,7 @@ impl Partition {
         refuses
     }
 
-    /// Neither leads nor serves from here on, and gives its log back: for a clean stop or a deletion.
+    /// Closes the replica for a clean shutdown or a deletion, and returns its log.
     pub fn take_log(&self) -> Option<Log> {
         let mut log = self.log.lock();
         {
@@ -371,17 +375,17 @@ impl Partition {
         taken
     }
 
-    /// Whether the log lies in that directory.
+    /// Returns whether the log is in `dir`.
     pub fn lies_in(&self, dir: &LogDir) -> bool {
         self.reader().dir().parent() == Some(dir.path())
     }
 
-    /// Bytes of the log.
+    /// Returns the log's size.
     pub fn size_in_bytes(&self) -> i64 {
         i64::try_from(self.reader().size_in_bytes()).unwrap_or(i64::MAX)
     }
 
-    /// `topic-partition`, as Kafka's logs have it.
+    /// Returns `topic-partition`, as in Kafka's log messages.
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
@@ -390,19 +394,19 @@ impl Partition {
         PartitionError::new(self.index, code, message)
     }
 
-    /// NOT_LEADER_OR_FOLLOWER, with the leader to go to.
+    /// Returns NOT_LEADER_OR_FOLLOWER with the current leader.
     pub(super) fn not_leader(&self) -> PartitionError {
         self.with_leader(
             self.error(ResponseError::NotLeaderOrFollower, "another broker leads this partition"),
         )
     }
 
-    /// The error, with the leader to go to (KIP-951).
+    /// Adds the current leader to an error (KIP-951).
     pub(super) fn with_leader(&self, error: PartitionError) -> PartitionError {
         PartitionError { leader: self.leader().map(|known| (known.leader, known.epoch)), ..error }
     }
 
-    /// Whether damage was found in its log since the broker started.
+    /// Returns whether corruption was found in the log since the broker started.
     pub fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Relaxed)
     }
@@ -410,7 +414,7 @@ impl Partition {
     pub(super) fn storage_error(&self, error: &StorageError) -> PartitionError {
         let refused = PartitionError::storage(self.index, error);
         if matches!(error, StorageError::Reserved { .. } | StorageError::DirOffline { .. }) {
-            // Told once, of the directory.
+            // These errors are logged once for the whole directory.
             return refused;
         }
         let now_ms = clock::now_ms();
@@ -420,7 +424,7 @@ impl Partition {
             self.damaged.store(true, Ordering::Relaxed);
             if due {
                 self.complained_at_ms.store(now_ms, Ordering::Relaxed);
-                error!(partition = %self.name(), %error, "DAMAGE: records are unreadable, and are not served; look at the disk");
+                error!(partition = %self.name(), %error, "DAMAGE: corrupt records cannot be served; check the disk");
             }
         } else if refused.code == ResponseError::KafkaStorageError && due {
             self.complained_at_ms.store(now_ms, Ordering::Relaxed);

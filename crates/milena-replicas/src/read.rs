@@ -1,4 +1,4 @@
-//! What consumers ask of a replica: records, and offsets by time, epoch or position.
+//! Reads from a replica: fetching records, and looking up offsets by timestamp, epoch or position.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -10,82 +10,83 @@ use milena_storage::{FileSlice, LogReader, StorageError, TimestampOffset, produc
 use super::{Partition, PartitionError};
 use crate::{clock, stalls::watched};
 
-/// Records of up to so many bytes are always brought into memory: the calls that sending them from their file takes
-/// cost more than the copy.
+/// Size in bytes up to which records are always read into memory, because a copy is cheaper than sending from
+/// the file.
 pub(super) const ALWAYS_IN_MEMORY: usize = 4 * 1024;
 
-/// Most bytes of records that one answer brings into memory. What a consumer at the log's end finds is less, mostly,
-/// and is cheaper to copy than to send from a file.
+/// Maximum record bytes that one response reads into memory. A consumer at the log end usually gets less,
+/// which is cheaper to copy than to send from a file.
 pub const MOST_IN_MEMORY: usize = 256 * 1024;
 
-/// How far a fetch may read.
+/// The offset up to which a fetch may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// A consumer: what is committed.
+    /// All committed records, for `read_uncommitted` consumers.
     HighWatermark,
-    /// A consumer that wants only decided transactions (`read_committed`).
+    /// Records of completed transactions only, for `read_committed` consumers.
     LastStableOffset,
-    /// A follower: everything.
+    /// The whole log, for followers.
     LogEnd,
 }
 
-/// Where a fetch of one partition begins.
+/// The position of a fetch in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom {
-    /// The first offset that is wanted.
+    /// The fetch offset.
     pub offset: i64,
-    /// Leader epoch that the client knows; -1 for one that does not say.
+    /// The client's current leader epoch, or -1 if it sends none.
     pub leader_epoch: i32,
-    /// Epoch of the record before `offset` in the fetcher's log (KIP-595); -1 for one that does not say.
+    /// Epoch of the record before `offset` in the client's log (KIP-595), or -1 if it sends none.
     pub last_fetched_epoch: i32,
-    /// How far it may read.
+    /// The offset up to which the client may read.
     pub reach: Reach,
-    /// Whether a follower may answer, too (KIP-392).
+    /// Whether a follower may serve the fetch (KIP-392).
     pub any_replica: bool,
 }
 
-/// How much one fetch takes from a partition.
+/// Size limits for reading one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimits {
-    /// Most bytes.
+    /// Maximum number of bytes.
     pub max_bytes: usize,
-    /// Whether the first batch is given whole even where it is larger.
+    /// Whether the first batch is returned even if it exceeds `max_bytes`.
     pub whole_batch: bool,
-    /// Records of up to so many bytes are brought into memory; more of them are left in their file.
+    /// Size in bytes up to which records are read into memory. Larger reads are sent from the file.
     pub in_memory: usize,
 }
 
-/// What a fetch found.
+/// The result of a fetch from one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// Whole batches, from the one that holds the offset on.
+    /// Whole batches, starting with the one that contains the fetch offset.
     pub records: Records,
     /// The high watermark.
     pub high_watermark: i64,
-    /// Everything below is decided: no open transaction began before it.
+    /// The last stable offset. No open transaction starts below it.
     pub last_stable_offset: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
-    /// The fetch may read up to here.
+    /// The offset up to which this fetch may read.
     pub end: i64,
-    /// Aborted transactions with records among those that were read: producer id and first offset.
+    /// Producer ID and first offset of each aborted transaction that overlaps the records.
     pub aborted: Vec<(i64, i64)>,
-    /// The fetcher's log is another one: (epoch, end offset) of the last epoch up to its own that is here, too.
+    /// If the client's log diverges: the last epoch that both logs have, and its end offset.
     pub diverging: Option<(i32, i64)>,
-    /// An in-sync replica in the consumer's rack, to read from instead (KIP-392).
+    /// The preferred read replica: an in-sync replica in the consumer's rack (KIP-392).
     pub nearer: Option<i32>,
-    /// The records come from the bucket, a chunk at a time; where there are none, they are on their way.
+    /// Whether the records come from the bucket, one chunk at a time. If there are none, the chunk is still
+    /// being downloaded.
     pub is_from_bucket: bool,
 }
 
 impl Fetched {
-    /// Whether the client is told at once, however long it would wait for records.
+    /// Returns whether the response should be sent without waiting for more records.
     pub fn is_urgent(&self) -> bool {
         self.diverging.is_some() || self.nearer.is_some() || (self.is_from_bucket && !self.records.is_empty())
     }
 }
 
-/// An offset, and the record that it belongs to.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     /// The offset, -1 for none.
@@ -102,10 +103,11 @@ impl FoundOffset {
 }
 
 impl Partition {
-    /// Refuses a client that knows another leader epoch (KIP-320); -1 is one that does not say.
+    /// Checks the client's leader epoch (KIP-320). -1 always passes.
     ///
     /// # Errors
-    /// FENCED_LEADER_EPOCH, with the leader to go to, for a lower, UNKNOWN_LEADER_EPOCH for a higher epoch.
+    /// FENCED_LEADER_EPOCH, with the current leader, for an older epoch. UNKNOWN_LEADER_EPOCH for a newer
+    /// one.
     pub fn check_epoch(&self, epoch: i32) -> Result<(), PartitionError> {
         let current = self.state().leader_epoch;
         let message = || format!("leader epoch {epoch} was given, the current one is {current}");
@@ -119,7 +121,7 @@ impl Partition {
         }
     }
 
-    /// Refuses where another broker leads.
+    /// Checks that this replica is the leader and can serve requests.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER.
@@ -127,7 +129,7 @@ impl Partition {
         if self.is_leader() && !self.is_held() { Ok(()) } else { Err(self.not_leader()) }
     }
 
-    /// Refuses where this is a follower that is not in sync.
+    /// Checks that this replica is the leader or an in-sync follower.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER.
@@ -136,7 +138,8 @@ impl Partition {
         if is_in_sync { Ok(()) } else { Err(self.not_leader()) }
     }
 
-    /// Whole batches, from the one that holds the offset on; many of them stay in their file.
+    /// Reads whole batches, starting with the one that contains the fetch offset. Large reads are sent from
+    /// the file.
     ///
     /// # Errors
     /// OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER, or a wrong leader epoch.
@@ -146,7 +149,7 @@ impl Partition {
         })
     }
 
-    /// As [`Partition::fetch`], with the batches in memory.
+    /// Like [`Partition::fetch`], but always reads the batches into memory.
     ///
     /// # Errors
     /// As [`Partition::fetch`].
@@ -188,7 +191,7 @@ impl Partition {
     fn locate(&self, offset: i64, up_to: i64, limits: ReadLimits) -> Result<Records, PartitionError> {
         let locate = |reader: &LogReader| reader.locate(offset, limits.max_bytes, up_to, limits.whole_batch);
         let located = match locate(&self.reader()) {
-            // The log moved to another directory this moment: what it had is there.
+            // The log has just moved to another directory. The new reader has the same records.
             Err(StorageError::Deleted { .. }) => locate(&self.reader()),
             found => found,
         };
@@ -200,12 +203,12 @@ impl Partition {
         }
         match slice.read() {
             Ok(Some(bytes)) => Ok(Records::Memory(bytes)),
-            // Truncated meanwhile, or broken: the careful way says which.
+            // The log was truncated or is corrupt. A validating read tells which.
             Ok(None) | Err(_) => self.read_log(offset, up_to, limits).map(Records::Memory),
         }
     }
 
-    /// How many bytes a fetch would find, without reading them.
+    /// Returns the number of bytes that a fetch would return, without reading them.
     ///
     /// # Errors
     /// As [`Partition::fetch`].
@@ -215,7 +218,7 @@ impl Partition {
             return Ok(0);
         }
         if from.offset < self.reader().log_start_offset() {
-            // Only a read tells what the cache of the bucket has.
+            // Only a read can tell what is cached from the bucket.
             return Ok(milena_records::MAX_LENGTH);
         }
         let place = watched(|| self.reader().locate(from.offset, max_bytes, found.end, true))
@@ -223,7 +226,7 @@ impl Partition {
         Ok(place.map_or(0, |place| place.len))
     }
 
-    /// Whether that fetch is right here, and what the partition has for it; records are not read.
+    /// Validates a fetch and returns the partition's offsets, without reading records.
     ///
     /// # Errors
     /// As [`Partition::fetch`].
@@ -238,14 +241,16 @@ impl Partition {
         let log_start_offset = self.start_for_fetch(from.offset)?;
         let start = log_start_offset.max(0);
         let diverging = self.divergence(from)?;
-        // A group's committed offset is the source's, which may be ahead: the consumer waits for it.
+        // Under a mirror, committed offsets come from the source and may be ahead of this log. The consumer
+        // waits.
         let furthest = if self.is_mirrored() { i64::MAX } else { log_end };
         if diverging.is_none() && !(start..=furthest).contains(&from.offset) {
             let message = format!("offset {} is out of range: the log is [{start}, {log_end})", from.offset);
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         let last_stable_offset = self.reader().last_stable_offset(high_watermark);
-        // Between high watermark and log end there is nothing for consumers yet, which is no error (rule 4).
+        // An offset between the high watermark and the log end returns no records, but no error either (rule
+        // 4).
         let end = match from.reach {
             Reach::HighWatermark => high_watermark,
             Reach::LastStableOffset => last_stable_offset,
@@ -264,16 +269,16 @@ impl Partition {
         })
     }
 
-    /// Whether another broker leads and this one keeps a copy: what is below the high watermark that it knows is
-    /// committed.
+    /// Returns whether this replica is a follower. Records below its high watermark are committed, so it may
+    /// serve them.
     fn follows(&self) -> bool {
         let state = self.state();
         state.leader.is_some_and(|leader| leader != self.me.broker)
             && state.replicas.contains(&self.me.broker)
     }
 
-    /// The in-sync replica in that rack that has come furthest, at least to `offset`; none where the leader itself,
-    /// which asks, is there (KIP-392).
+    /// Returns the most caught-up in-sync replica in `rack` that has `offset` (KIP-392). Returns `None` if
+    /// the leader itself is in that rack.
     pub fn nearer_replica(&self, image: &ClusterImage, rack: &str, offset: i64) -> Option<i32> {
         let is_near =
             |id: i32| image.live_broker(id).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
@@ -282,9 +287,9 @@ impl Partition {
         }
         let state = self.state();
         let mut near = state.isr.iter().map(|member| member.broker).filter(|id| is_near(*id)).peekable();
-        // Most clients have no replica near them, and need no look at how far it has come.
+        // Most clients have no replica in their rack, so avoid the lock for them.
         near.peek()?;
-        // A replica that begins later would have the consumer begin anew.
+        // A replica whose log starts later would make the consumer reset its offset.
         let has_it = |id: &i32| (0..=offset).contains(&self.exchanges.log_start_of(*id));
         let near = near.filter(has_it);
         let replica = self.replica.lock();
@@ -292,16 +297,16 @@ impl Partition {
         furthest(near.filter_map(|id| Some((id, leader.follower_end(id)?))), offset)
     }
 
-    /// Whether the fetcher's log is another one than this, judged by the epoch of its last record (KIP-595).
+    /// Detects whether the client's log diverges from this one, by the epoch of its last record (KIP-595).
     fn divergence(&self, from: FetchFrom) -> Result<Option<(i32, i64)>, PartitionError> {
         let epoch = from.last_fetched_epoch;
-        // Only the leader can tell, and it has when it sent the consumer here.
+        // Only the leader can tell, and it checked before it redirected the consumer here.
         if epoch < 0 || (from.any_replica && !self.is_leader()) {
             return Ok(None);
         }
         match self.epoch_end(epoch)? {
             (-1, _) | (_, -1) => {
-                let message = format!("nothing is known of leader epoch {epoch}");
+                let message = format!("leader epoch {epoch} is unknown");
                 Err(self.error(ResponseError::OffsetOutOfRange, message))
             }
             (here, end) if here < epoch || end < from.offset => Ok(Some((here, end))),
@@ -313,19 +318,19 @@ impl Partition {
         let reader = self.reader();
         let read = |reader: &LogReader| reader.read(offset, limits.max_bytes, up_to, limits.whole_batch);
         let found = match read(&reader) {
-            // The log moved to another directory this moment: what it had is there.
+            // The log has just moved to another directory. The new reader has the same records.
             Err(StorageError::Deleted { .. }) => read(&self.reader()),
             found => found,
         };
         found.map(|slice| slice.bytes).map_err(|error| self.storage_error(&error))
     }
 
-    /// The aborted transactions of what a fetch found, where it wants committed records alone.
+    /// Returns the aborted transactions among the fetched records, for a `read_committed` fetch.
     ///
     /// # Errors
     /// A transaction index cannot be read.
     pub fn aborted(&self, from: FetchFrom, found: &Fetched) -> Result<Vec<(i64, i64)>, PartitionError> {
-        // Where records may leave the disk at any moment, the fetch has looked them up itself.
+        // With a bucket, local records can be deleted at any time, so the fetch has already looked them up.
         if self.archived.is_some() { Ok(found.aborted.clone()) } else { self.aborted_on_disk(from, found) }
     }
 
@@ -344,7 +349,7 @@ impl Partition {
         Ok(aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect())
     }
 
-    /// The end of what a client of that reach can read.
+    /// Returns the end offset that is visible with `reach`.
     ///
     /// # Errors
     /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may still be behind (rule 4).
@@ -355,12 +360,14 @@ impl Partition {
         Ok(self.latest_local_offset(reach))
     }
 
-    /// How far a client of that reach can read from this replica, which may be less far than from the leader.
+    /// Returns the end offset that is visible with `reach` on this replica. A follower's may be behind the
+    /// leader's.
     pub fn latest_local_offset(&self, reach: Reach) -> FoundOffset {
         FoundOffset { offset: self.end_of(reach), timestamp: -1, leader_epoch: self.state().leader_epoch }
     }
 
-    /// Whether this leader may tell how far a client of that reach can read (rule 4); where the log ends is known always.
+    /// Returns whether this leader may report the end offset for `reach` (rule 4). The log end offset is
+    /// always known.
     pub(super) fn tells_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);
@@ -369,7 +376,7 @@ impl Partition {
     }
 
     fn too_new(&self) -> PartitionError {
-        let message = "the leader is new, and does not know yet how far its followers have come";
+        let message = "the new leader's high watermark has not caught up yet";
         self.error(ResponseError::OffsetNotAvailable, message)
     }
 
@@ -381,16 +388,16 @@ impl Partition {
         }
     }
 
-    /// The first offset on this disk.
+    /// Returns the first offset on the local disk.
     pub fn earliest_local_offset(&self) -> FoundOffset {
         let offset = self.reader().log_start_offset();
         FoundOffset { offset, timestamp: -1, leader_epoch: self.reader().epoch_at(offset).unwrap_or(-1) }
     }
 
-    /// The first record at or after that time, in milliseconds.
+    /// Returns the first record with a timestamp of at least `time_ms`.
     ///
     /// # Errors
-    /// OFFSET_NOT_AVAILABLE where a new leader may not tell yet, or what the log says.
+    /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may be behind, or a storage error.
     pub fn offset_for_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
         let tells_latest = self.tells_latest(reach)?;
         let found = watched(|| self.reader().offset_for_timestamp(time_ms))
@@ -398,7 +405,8 @@ impl Partition {
         self.readable(reach, tells_latest, found)
     }
 
-    /// Where the log ended at that time, in milliseconds, and where its segments before that begin, the newest first.
+    /// Returns the log's end offset at `time_ms` and the base offsets of the segments before it, newest
+    /// first.
     ///
     /// # Errors
     /// As [`Partition::offset_for_time`].
@@ -415,7 +423,7 @@ impl Partition {
         Ok([end].into_iter().chain(offsets.into_iter().filter(|offset| *offset < end)).collect())
     }
 
-    /// The record of the greatest timestamp (KIP-734).
+    /// Returns the record with the largest timestamp (KIP-734).
     ///
     /// # Errors
     /// As [`Partition::offset_for_time`].
@@ -425,7 +433,7 @@ impl Partition {
         self.readable(reach, tells_latest, found)
     }
 
-    /// Records that may not be read are not told of.
+    /// Hides a lookup result that is not visible with `reach`.
     pub(super) fn readable(
         &self,
         reach: Reach,
@@ -443,7 +451,8 @@ impl Partition {
         }
     }
 
-    /// The greatest leader epoch up to `epoch` in the log, and where it ended; -1 for none.
+    /// Returns the largest leader epoch up to `epoch` in the log and its end offset, or -1 for both if there
+    /// is none.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER.
@@ -459,7 +468,7 @@ impl Partition {
         Ok(self.reader().epoch_end_offset(epoch).map_or((-1, -1), |end| (end.epoch, end.end_offset)))
     }
 
-    /// Producers with an id that are not forgotten yet.
+    /// Returns the producers whose state has not expired.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER.
@@ -469,13 +478,13 @@ impl Partition {
     }
 }
 
-/// Records that are sent from their file.
+/// Wraps a slice of a segment, to be sent directly from the file.
 pub(super) fn left_in_file(slice: FileSlice) -> Records {
     let FileSlice { file, position, len, changes, seen, .. } = slice;
     Records::File(FileRange::new(file, position, len, &changes, seen))
 }
 
-/// Of replicas and their log ends the one that has come furthest and has `offset`; of several the first by number.
+/// Picks the replica with the highest log end offset of at least `offset`. The lowest broker ID breaks a tie.
 fn furthest(replicas: impl Iterator<Item = (i32, i64)>, offset: i64) -> Option<i32> {
     let there = replicas.filter(|(_, end)| *end >= offset);
     there.max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id))).map(|(id, _)| id)
@@ -486,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_replica_that_has_come_furthest_is_read_from() {
+    fn most_caught_up_replica_is_preferred() {
         assert_eq!(furthest([(1, 10), (2, 30), (3, 30)].into_iter(), 10), Some(2));
         assert_eq!(furthest([(1, 10)].into_iter(), 10), Some(1));
         assert_eq!(furthest([(1, 10)].into_iter(), 11), None, "it has not come that far");

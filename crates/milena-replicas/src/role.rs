@@ -1,4 +1,4 @@
-//! What a replica is by the newest state: leader, follower or neither.
+//! Role changes: a replica becomes leader, follower or neither as the partition's state changes.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -11,7 +11,7 @@ use super::{Partition, exchanges::FollowerSlot};
 use crate::clock;
 
 impl Partition {
-    /// Leads, follows or does neither, as the newest state says.
+    /// Applies a new partition state, and changes this replica's role accordingly.
     pub fn act_on(&self, state: &PartitionState, source: Source) {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return };
@@ -34,7 +34,7 @@ impl Partition {
             Learned::Refused => {
                 let known = replica.lowest_epoch();
                 if state.leader_epoch < known {
-                    warn!(partition = %self.name(), known, told = %state, "a lower leader epoch is refused");
+                    warn!(partition = %self.name(), known, state = %state, "ignoring a partition state with an older leader epoch");
                 }
                 return;
             }
@@ -45,13 +45,13 @@ impl Partition {
                 let before = self.state.swap(Arc::new(state.clone()));
                 self.publish(&replica, moved);
                 if before.in_isr(self.me.broker).is_some() && state.in_isr(self.me.broker).is_none() {
-                    // Consumers that were sent here have to go back to the leader.
+                    // Consumers that were redirected here must return to the leader.
                     self.announce_change();
                 }
                 return;
             }
             Learned::Leads => {
-                // Each change of leader raises the epoch by one at least.
+                // If an epoch was skipped, another broker may have led in it.
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
@@ -74,26 +74,26 @@ impl Partition {
             Some(leader) => self.leadership.begin(leader.epoch()),
             None => drop(self.leadership.end()),
         }
-        // Requests that wait here have to look elsewhere, and those that waited for this broker to lead may be served.
+        // Waiting requests must now be redirected or, if this broker became leader, can be served.
         self.announce_change();
     }
 
-    /// The leader epoch goes to the log before anything is done in it.
+    /// Persists the leader epoch before anything is appended in it.
     fn begin_to_lead(&self, replica: &mut Replica, log: &mut Log) {
         let Some(leader) = replica.leader() else { return };
         let (epoch, log_end) = (leader.epoch(), log.log_end_offset());
         if let Err(error) = log.assign_epoch(epoch) {
-            error!(partition = %self.name(), %error, "cannot lead: the leader epoch cannot be written");
+            error!(partition = %self.name(), %error, "cannot become leader: failed to write the leader epoch");
             replica.stand_down();
             return;
         }
         debug!(partition = %self.name(), epoch, log_end, "leading");
-        // What came as a follower may wait for the disk, and nothing else would ask for that.
+        // Records appended as a follower may be unflushed, and nothing else would request a flush for them.
         log.request_flush();
         self.publish(replica, true);
     }
 
-    /// Shows a new high watermark to readers, and wakes those that wait for it.
+    /// Publishes a new high watermark to readers, and wakes the requests that wait for it.
     pub(super) fn publish(&self, replica: &Replica, moved: bool) {
         if let Some(leader) = replica.leader().filter(|_| moved) {
             self.high_watermark.store(leader.high_watermark(), Ordering::Release);
@@ -121,9 +121,9 @@ mod tests {
     };
 
     #[test]
-    fn who_led_in_that_epoch_before_it_started_waits_for_all_replicas() {
+    fn restarted_leader_in_the_same_epoch_waits_for_all_replicas() {
         assert_eq!(leads(4).high_watermark(), 1);
-        // Its former life may have asked for the other one to be in sync.
+        // The previous incarnation may have proposed adding the other replica to the ISR.
         assert_eq!(leads(5).high_watermark(), 0);
     }
 
@@ -135,16 +135,16 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// The other replica has everything below `offset`, and asks for more in epoch 6.
+    /// Returns the other replica's fetch from `offset` in epoch 6.
     fn ask(offset: i64) -> FollowerFetch {
         FollowerFetch { replica: OTHER.parse().unwrap(), leader_epoch: 6, offset, last_epoch: 6 }
     }
 
     #[test]
-    fn a_follower_may_have_what_its_leader_is_about_to_count() {
+    fn follower_may_fetch_past_an_unreported_append() {
         let partition = leads(4);
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
-        // Readers see it, and the leader's side has not been told yet.
+        // Readers see this append, but the leader state machine does not know of it yet.
         let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
         partition.with_log(append).unwrap().unwrap();
         assert!(partition.serve_follower(&ask(2)).moved);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_but_who_appends_waits_for_the_disk() {
+    fn only_appends_wait_for_the_log_lock() {
         let partition = Arc::new(leads(4));
         partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);
         let produced = partition.write_coordinator_batch(&one_record()).unwrap();
@@ -165,13 +165,13 @@ mod tests {
             others.latest_offset(Reach::HighWatermark).unwrap();
             done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();
         });
-        let outcome = all_done.recv_timeout(TEST_TIMEOUT).expect("an append that is waited for");
+        let outcome = all_done.recv_timeout(TEST_TIMEOUT).expect("an operation waited for the log's lock");
         drop(writes);
         assert_eq!(outcome, (None, Some(Ok(()))));
     }
 
     #[test]
-    fn appends_that_wait_leave_threads_to_others() {
+    fn blocked_appends_do_not_starve_the_runtime() {
         let runtime = stalls::tests::two_threads();
         let partition = Arc::new(leads(4));
         let writes = partition.log.lock();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_append_waits_on_while_nobody_else_can_have_led() {
+    async fn pending_append_survives_consecutive_leader_epochs() {
         for (next, outcome) in [(7, Ok(())), (8, Err(ResponseError::NotLeaderOrFollower))] {
             let partition = leads(4);
             partition.act_on(&state(6, &format!("{ME},{OTHER}")), Source::Store);

@@ -1,10 +1,10 @@
-//! A connection that waits for the disk holds up no other.
+//! Keeps a connection that waits for the disk from delaying other connections.
 //!
-//! Requests are served on tokio's threads, of which there is one for each processor. What is known to wait is done
-//! [`aside`]. But any append or read may have to wait, for a page that is on its way to the disk, for a map of the file
-//! system that has left memory, or for housekeeping that waits for these; and it would cost too much to hand over each. So
-//! they are [`watched`], and when one takes long, another thread is woken: tokio's thread that polls the network serves
-//! a single request itself, and wakes no other for it. The next ones are all done aside, as the disk is slow.
+//! Requests run on Tokio's worker threads, one per CPU. Work that is known to block runs through [`aside`].
+//! But any append or read can block unexpectedly, for example on page writeback or on evicted file system
+//! metadata, and moving each one to a blocking thread would cost too much. Such work runs through [`watched`]
+//! instead. When a watchdog sees it take long, it wakes another worker, because Tokio does not do that for a
+//! worker that handles a single request. While the disk stays slow, all watched work runs as blocking work.
 
 use std::{
     io,
@@ -23,11 +23,11 @@ use tokio::{
     task::block_in_place,
 };
 
-/// How often threads are checked while they work. What is under way at two checks takes long.
+/// Interval between watchdog checks while threads are busy. Work that spans two checks counts as slow.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// And while they do not.
+/// Interval between watchdog checks while threads are idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-/// A disk counts as slow for so many checks after the last one that found a thread waiting: for a second.
+/// Number of checks (1 second) for which the disk counts as slow after a thread was found blocked.
 const SLOW_FOR: u32 = 50;
 
 static IS_SLOW: AtomicBool = AtomicBool::new(false);
@@ -41,11 +41,12 @@ thread_local! {
     };
 }
 
-/// What one thread has begun and ended, together: odd while something is under way.
+/// A thread's progress counter. It is incremented before and after watched work, so it is odd during the
+/// work.
 struct Progress {
     thread: Thread,
     now: AtomicU64,
-    /// At the last check.
+    /// The counter's value at the last check.
     seen: AtomicU64,
 }
 
@@ -55,7 +56,7 @@ impl Default for Progress {
     }
 }
 
-/// Does what may wait for the disk.
+/// Runs work that may block on the disk.
 pub fn watched<T>(work: impl FnOnce() -> T) -> T {
     if IS_SLOW.load(Ordering::Relaxed) {
         return aside(true, work);
@@ -68,25 +69,25 @@ pub fn watched<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Does the work; if it `waits`, others take over what this thread has to do meanwhile.
+/// Runs `work`. If it `waits`, other workers take over this thread's tasks meanwhile.
 pub fn aside<T>(waits: bool, work: impl FnOnce() -> T) -> T {
-    // A runtime of one thread has no other.
+    // `block_in_place` panics on a current-thread runtime.
     let has_others =
         || Handle::try_current().is_ok_and(|own| own.runtime_flavor() == RuntimeFlavor::MultiThread);
     if waits && has_others() { block_in_place(work) } else { work() }
 }
 
-/// Has others take over from threads of `runtime` that are held up, for as long as the process lives.
+/// Starts the watchdog for `runtime`. It runs until the process exits.
 ///
 /// # Errors
-/// The system has no thread for it.
+/// Fails if the thread cannot be spawned.
 pub fn watch_threads(runtime: Handle) -> io::Result<()> {
     let mut slow_for = 0_u32;
     let work = move || loop {
         let (worked, is_held_up) = check_threads();
         if is_held_up {
             slow_for = SLOW_FOR;
-            // The thread that takes this task goes on with others, and then polls the network.
+            // Spawning wakes an idle worker, which then runs other tasks and polls the network.
             runtime.spawn(async {});
         }
         IS_SLOW.store(slow_for > 0, Ordering::Relaxed);
@@ -96,7 +97,8 @@ pub fn watch_threads(runtime: Handle) -> io::Result<()> {
     thread::Builder::new().name("milena-stalls".to_owned()).spawn(work).map(drop)
 }
 
-/// Whether any thread has worked since the last check, and whether one has been held up since then.
+/// Returns whether any thread did watched work since the last check, and whether one was blocked for that
+/// whole time.
 fn check_threads() -> (bool, bool) {
     let (mut worked, mut is_held_up) = (false, false);
     THREADS.lock().retain(|progress| {

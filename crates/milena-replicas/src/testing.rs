@@ -20,10 +20,11 @@ use uuid::Uuid;
 
 use crate::Partition;
 
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Timeout for a condition that must become true. It is generous, because only a failing test waits this
+/// long.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Waits until something holds.
+/// Waits until `holds` returns true.
 pub fn until(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !holds() {
@@ -32,17 +33,17 @@ pub fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The replica that [`leads`].
+/// The broker ID and log generation of the replica that [`leads`] returns.
 pub const ME: &str = "0.00000001-0";
 
-/// A batch of one record.
+/// Returns a batch with one record.
 pub fn one_record() -> bytes::Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(0, None, Some(b"one"), &[]).unwrap();
     builder.build().unwrap()
 }
 
-/// A log with one record of leader epoch 2, led in epoch 5 by the only replica in sync.
+/// Returns a leader in epoch 5 that is the only in-sync replica. Its log has one record from epoch 2.
 pub fn leads(led_before: i32) -> Partition {
     let dir = tempfile::tempdir().unwrap();
     let config = Arc::new(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &Default::default()));
@@ -61,7 +62,7 @@ pub fn leads(led_before: i32) -> Partition {
 /// A transactional producer.
 pub const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
 
-/// Ends its transaction, at the time of all other records.
+/// Commits the transaction of [`PRODUCER`], with the same timestamp as all other test records.
 pub fn end_transaction(partition: &Partition) {
     let LogRecord { key, value } =
         Marker { producer: PRODUCER, coordinator_epoch: 0, is_commit: true }.record();

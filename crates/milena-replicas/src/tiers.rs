@@ -1,5 +1,5 @@
-//! A replica whose older records are in the bucket. Its log on disk, and all that replicas say to each other, know nothing of that:
-//! the log begins later, and followers and new replicas begin where it does. Only the leader reads the bucket.
+//! Tiered storage for a replica. The local log and replication are unaware of it: the log simply starts
+//! later, and followers and new replicas start where the leader's does. Only the leader reads the bucket.
 
 mod read;
 
@@ -20,17 +20,17 @@ use super::{Partition, exchanges::FollowerSlot, log_start, remote::HOLD_FILE};
 use crate::clock;
 
 impl Partition {
-    /// A replica of a broker that has a bucket. `is_new`: its log has just been made.
+    /// Attaches the partition's log in the bucket. `is_new` is set if the local log was just created.
     #[must_use]
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
         let (reader, state) = (self.reader(), self.state());
         let note = reader.dir().join(HOLD_FILE);
-        // The first replicas of a new topic wait for no bucket.
+        // The initial replicas of a new topic need not wait for the bucket.
         let is_late =
             reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
         let must_wait = is_late && is_new && self.config().tier.enabled;
         if must_wait && let Err(error) = fs::File::create(&note) {
-            warn!(partition = %self.name(), %error, "the next start will not know that this log may begin in the bucket");
+            warn!(partition = %self.name(), %error, "cannot create the marker file that says this log may start in the bucket");
         }
         if must_wait || (reader.log_end_offset() == 0 && note.exists()) {
             self.remote.is_held.store(true, Ordering::Release);
@@ -56,12 +56,12 @@ impl Partition {
         archived.on_news(move || replica.upgrade().iter().for_each(|replica| replica.watchers.mark()));
     }
 
-    /// Its part in the bucket, where the broker has one.
+    /// Returns the partition's log in the bucket, if the broker has one.
     pub fn archived(&self) -> Option<&Arc<ArchivedLog>> {
         self.archived.as_ref()
     }
 
-    /// Has the partition begin with the records of another cluster, if nothing was written to it yet.
+    /// Makes the partition start with the records of another cluster, if it is still empty.
     pub fn begin_with(&self, origin: Origin) {
         let Some(archived) = &self.archived else { return };
         self.with_log(|log| {
@@ -72,33 +72,36 @@ impl Partition {
         });
     }
 
-    /// Whether the topic is tiered, and this broker has a bucket.
+    /// Returns whether the topic is tiered and this broker has a bucket.
     pub fn is_tiered(&self) -> bool {
         self.archived.is_some() && self.config.load().tier.enabled
     }
 
-    /// Whether records leave the disk only when the leader says so, which it does once the bucket has them (rule 18).
+    /// Returns whether segments are uploaded. Local records are then deleted only after the bucket has them
+    /// (rule 18).
     pub fn copies_to_bucket(&self) -> bool {
         self.archived.is_some() && self.config.load().tier.copies()
     }
 
-    /// Whether compaction on disk has to keep tombstones: what they delete may be in the bucket.
+    /// Returns whether local compaction must keep tombstones, because the bucket may have older values for
+    /// their keys.
     pub fn keeps_tombstones(&self) -> bool {
         self.is_tiered()
             || self.remote().keeps_tombstones()
             || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
     }
 
-    /// The manifest, where this broker has read it since it leads. To be looked at after the start of the log on disk, which it
-    /// then reaches.
+    /// Returns the manifest, if this broker has read it since it became leader. Read the local log start
+    /// offset first: the manifest is then guaranteed to reach it.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
         let (epoch, manifest) = self.archived()?.manifest()?;
         (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
     }
 
-    /// The first offset of the partition, whose log on disk begins at `local_start`; none where only a manifest would tell.
+    /// Returns the partition's log start offset, given the local one. Returns `None` if that needs a manifest
+    /// which is not loaded.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        // Before the manifest, which takes its place.
+        // Read the pending start offset first, because a new manifest replaces it.
         let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
             Some(manifest) if manifest.segments.is_empty() => {
@@ -110,7 +113,7 @@ impl Partition {
         }
     }
 
-    /// Has the bucket let go of the records below `offset`, too, and answers where the partition begins then.
+    /// Requests deletion of the bucket's records below `offset`, and returns the new log start offset.
     pub(super) fn delete_in_bucket(&self, offset: i64) -> Option<i64> {
         let archived = self.archived()?;
         let start = self.log_start_with(self.reader().log_start_offset()).unwrap_or(0).max(offset);
@@ -118,11 +121,11 @@ impl Partition {
         Some(start)
     }
 
-    /// Below this offset no leader will find records in the bucket.
+    /// Returns the offset below which no future leader can find records in the bucket.
     pub(super) fn start_in_manifest(&self) -> i64 {
         match self.manifest() {
             Some(manifest) if !manifest.segments.is_empty() => manifest.start,
-            // Where none is written yet, an earlier leader may still write one.
+            // If no manifest is written yet, an earlier leader may still write one.
             Some(manifest) if (self.is_tiered() || self.remote().is_present()) && manifest.sequence > 0 => {
                 manifest.start
             }
@@ -131,7 +134,7 @@ impl Partition {
         }
     }
 
-    /// The sealed segments that wait for the bucket, where this broker leads.
+    /// Returns the sealed segments that wait for upload. It is empty unless this broker is the leader.
     pub fn backlog(&self) -> Backlog {
         let reader = self.reader();
         let copied_to = self.manifest().map_or(0, |manifest| manifest.end()).max(reader.log_start_offset());
@@ -143,14 +146,14 @@ impl Partition {
         Backlog::of(&waiting, active.bytes, &self.config.load().tier, clock::now_ms())
     }
 
-    /// Seals the segment that is appended to, if that is still the one at `base_offset`.
+    /// Rolls the active segment, if it still starts at `base_offset`.
     pub fn seal_segment(&self, base_offset: i64) {
         let seal = |log: &mut Log| match log.reader().active_segment().base_offset == base_offset {
             true => log.roll(clock::now_ms()),
             false => Ok(()),
         };
         if let Some(Err(error)) = self.with_log(seal) {
-            debug!(partition = %self.name(), %error, "the segment stays open");
+            debug!(partition = %self.name(), %error, "failed to roll the active segment");
         }
     }
 }
@@ -181,7 +184,7 @@ impl LocalLog for Partition {
         };
         match self.with_log(drop).flatten() {
             Some(Ok(_)) => self.exchanges.each(FollowerSlot::queue),
-            Some(Err(error)) => debug!(partition = %self.name(), %error, "copied segments stay on disk"),
+            Some(Err(error)) => debug!(partition = %self.name(), %error, "failed to delete uploaded segments from the local log"),
             None => {}
         }
     }

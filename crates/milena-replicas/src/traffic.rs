@@ -1,4 +1,4 @@
-//! How many bytes clients write to a replica and read from it: one addition for a batch, or for an answer to a fetch.
+//! Byte counters for a replica's client traffic. Each batch or fetch response costs one atomic addition.
 
 use std::{
     sync::{
@@ -10,29 +10,29 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Producers of so many zones are told apart.
+/// Maximum number of zones for which produced bytes are counted separately.
 const MAX_ZONES: usize = 16;
 
-/// Bytes since they were last asked for.
+/// Bytes since the last call of [`Traffic::take_rates`].
 pub struct Traffic {
     produced: AtomicU64,
     fetched: AtomicU64,
     fetched_nearby: AtomicU64,
-    /// Takes memory only where leaders follow producers.
+    /// Allocated only if leadership follows the producers' zone.
     produced_by_zone: OnceLock<Box<[AtomicU64; MAX_ZONES]>>,
     since: Mutex<Instant>,
 }
 
-/// Bytes a second.
+/// Traffic in bytes per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrafficRates {
     /// From producers.
     pub produced: u64,
     /// To consumers.
     pub fetched: u64,
-    /// To those of them that read here because this is their zone.
+    /// To consumers that read from this replica because it is in their zone.
     pub fetched_nearby: u64,
-    /// From the producers of each zone, by its number.
+    /// From the producers in each zone, by zone number.
     pub produced_by_zone: [u64; MAX_ZONES],
 }
 
@@ -50,19 +50,19 @@ impl Traffic {
         self.fetched.fetch_add(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Notes that bytes which were fetched went to a consumer that reads here because this is its zone.
+    /// Counts fetched bytes that went to a consumer which reads here because this replica is in its zone.
     pub fn count_fetched_nearby(&self, bytes: usize) {
         self.fetched_nearby.fetch_add(u64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Notes that bytes which were produced came from the zone of that number.
+    /// Counts produced bytes that came from zone number `zone`.
     pub fn count_produced_in(&self, zone: usize, bytes: u64) {
         if let Some(count) = self.produced_by_zone.get_or_init(Box::default).get(zone) {
             count.fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
-    /// The rates since the last call, which counts as a second at least.
+    /// Returns the rates since the last call and resets the counters. The period counts as at least 1 second.
     pub fn take_rates(&self, now: Instant) -> TrafficRates {
         let since = std::mem::replace(&mut *self.since.lock(), now);
         let millis = u64::try_from(now.saturating_duration_since(since).as_millis()).unwrap_or(u64::MAX);

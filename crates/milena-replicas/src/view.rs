@@ -1,4 +1,4 @@
-//! What a request is answered from.
+//! The immutable snapshot of the broker's state that a request works on.
 
 use std::sync::Arc;
 
@@ -7,27 +7,27 @@ use milena_control::cluster::{ClusterImage, Topic};
 
 use crate::{Hosted, Partition, PartitionError};
 
-/// The cluster as far as this broker has acted on it: what the image gives this broker to host is open here.
+/// The metadata that this broker has applied, with the replicas that it opened for that metadata.
 #[derive(Clone, Default)]
 pub struct View {
-    /// The picture of the cluster.
+    /// The cluster's metadata image.
     pub image: Arc<ClusterImage>,
     /// This broker's replicas.
     pub hosted: Hosted,
 }
 
 impl View {
-    /// This broker's replica of a partition.
+    /// Returns this broker's replica of a partition.
     ///
     /// # Errors
-    /// What a client is told that asks the wrong broker, or for a partition that there is not.
+    /// The error for the client if the partition does not exist, is on another broker, or is offline.
     pub fn replica(&self, topic: &Topic, index: i32) -> Result<Arc<Partition>, PartitionError> {
         let hosted = self.hosted.topic(topic.id);
         if let Some(replica) = hosted.and_then(|hosted| hosted.open.get(&index)) {
             return Ok(replica.clone());
         }
         if hosted.is_some_and(|hosted| hosted.failed.contains(&index)) {
-            let message = "the log of this partition could not be opened; the broker's log says why";
+            let message = "the log of this partition could not be opened; see the broker's log for the cause";
             return Err(PartitionError::new(index, ResponseError::KafkaStorageError, message));
         }
         if let Some(reason) = hosted.and_then(|hosted| hosted.offline.get(&index)) {

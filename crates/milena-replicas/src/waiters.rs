@@ -1,4 +1,4 @@
-//! What waits for one offset of one partition: acks=all, and groups that are being loaded.
+//! Tasks that wait for a partition to reach an offset: `acks=all` writes, and coordinators that are loading.
 
 use std::sync::{
     Arc, Weak,
@@ -8,14 +8,14 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A task that waits, woken at most once by each partition that it waits in.
+/// A waiting task. Each partition that it registers with wakes it at most once.
 #[derive(Debug, Default)]
 pub struct Waiter {
     notify: Notify,
 }
 
 impl Waiter {
-    /// Ends at the next wake-up; one that came before is not lost.
+    /// Waits for the next wake-up. An earlier wake-up is not lost.
     pub async fn woken(&self) {
         self.notify.notified().await;
     }
@@ -25,7 +25,7 @@ impl Waiter {
     }
 }
 
-/// The tasks that wait in one partition.
+/// The tasks that wait for one partition.
 #[derive(Debug, Default)]
 pub struct Waiters {
     any: AtomicBool,
@@ -33,7 +33,7 @@ pub struct Waiters {
 }
 
 impl Waiters {
-    /// Adds one that waits. Those that have ended, or were added again, are let go when the list would grow.
+    /// Registers a waiter. Finished and duplicate waiters are removed before the list grows.
     pub fn add(&self, waiter: &Arc<Waiter>) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
@@ -43,11 +43,11 @@ impl Waiters {
         }
         list.push(Arc::downgrade(waiter));
         self.any.store(true, Ordering::Relaxed);
-        // Either `wake` sees the flag, or a look after this call sees what `wake` is about.
+        // Either `wake` sees the flag, or the caller's next check sees the change that `wake` announces.
         fence(Ordering::SeqCst);
     }
 
-    /// Wakes all and forgets them.
+    /// Wakes and removes all waiters.
     pub fn wake(&self) {
         fence(Ordering::SeqCst);
         if !self.any.load(Ordering::Relaxed) {
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_ended_do_not_pile_up() {
+    fn finished_waiters_do_not_accumulate() {
         let waiters = Waiters::default();
         for _ in 0..10_000 {
             waiters.add(&Arc::new(Waiter::default()));

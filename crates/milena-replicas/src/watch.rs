@@ -1,5 +1,6 @@
-//! Fetches that watch many partitions: each change of a partition marks it in the mailboxes that watch it, and a
-//! mailbox that was empty wakes its fetch once. So a fetch looks only at what changed, however much it watches.
+//! Change notifications for fetch sessions. A change marks the partition in each mailbox that watches it, and
+//! the first mark wakes the mailbox's fetch. So a fetch reads only the partitions that changed, however many
+//! it watches.
 
 use std::sync::{
     Arc, Weak,
@@ -9,7 +10,7 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Which of the partitions that one fetch session watches have changed, by the session's own numbers (slots).
+/// The changed partitions of one fetch session, by the session's slot numbers.
 #[derive(Debug, Default)]
 pub struct Mailbox {
     marks: Mutex<Marks>,
@@ -19,17 +20,17 @@ pub struct Mailbox {
 #[derive(Debug, Default)]
 struct Marks {
     slots: Vec<u32>,
-    /// One bit a slot: whether it is in `slots`.
+    /// One bit per slot, set if the slot is in `slots`.
     bits: Vec<u64>,
 }
 
 impl Mailbox {
-    /// Ends when something is marked, or was since the last wait, or when another fetch takes over.
+    /// Waits until a slot is marked or [`Mailbox::interrupt`] is called. An earlier mark is not lost.
     pub async fn marked(&self) {
         self.notify.notified().await;
     }
 
-    /// Moves what was marked into `slots`, which is emptied first. What is marked from now on is news.
+    /// Replaces the contents of `slots` with the marked slots, and clears the marks.
     pub fn take(&self, slots: &mut Vec<u32>) {
         slots.clear();
         let mut marks = self.marks.lock();
@@ -42,12 +43,12 @@ impl Mailbox {
         }
     }
 
-    /// Wakes the fetch that waits, so that another one can take over.
+    /// Wakes the waiting fetch, so that a newer one can take over.
     pub fn interrupt(&self) {
         self.notify.notify_waiters();
     }
 
-    /// Wakes the next fetch that waits: for a wake-up that came to a fetch that is over.
+    /// Forwards a wake-up that a superseded fetch consumed to the next fetch.
     pub fn pass_on(&self) {
         self.notify.notify_one();
     }
@@ -89,20 +90,20 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// From now on changes mark `slot` in `mailbox`. What changed before is not marked: look after this call.
+    /// Marks `slot` in `mailbox` on every change. Earlier changes are not marked, so read after this call.
     pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
-            // Mailboxes of fetches that ended are let go when the list would grow.
+            // Remove the mailboxes of finished fetches before the list grows.
             list.retain(|watcher| watcher.mailbox.strong_count() > 0);
         }
         list.push(Watcher { mailbox: Arc::downgrade(mailbox), slot });
         self.any.store(true, Ordering::Relaxed);
-        // Either `mark` sees the flag, or a look after this call sees what `mark` is about.
+        // Either `mark` sees the flag, or the caller's next read sees the change that `mark` announces.
         fence(Ordering::SeqCst);
     }
 
-    /// Changes no longer mark that slot.
+    /// Stops marking `slot` in `mailbox`.
     pub fn remove(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         let is_it =
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_longer_watched_marks_nothing() {
+    fn removed_watch_marks_nothing() {
         let (partition, mailbox) = (Watchers::default(), Arc::default());
         partition.add(&mailbox, 1);
         partition.add(&mailbox, 2);

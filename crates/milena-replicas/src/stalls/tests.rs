@@ -14,8 +14,8 @@ use tokio::{
 use super::*;
 use crate::testing::{TEST_TIMEOUT, until};
 
-/// A runtime of two threads that are watched, and of which none was held up lately. One test has it at a time, for it holds up
-/// both.
+/// Returns a watched runtime with two workers, neither recently blocked. Tests take turns, because they block
+/// both workers.
 pub fn two_threads() -> MutexGuard<'static, Runtime> {
     static RUNTIME: LazyLock<Mutex<Runtime>> = LazyLock::new(|| {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -27,15 +27,15 @@ pub fn two_threads() -> MutexGuard<'static, Runtime> {
     runtime
 }
 
-/// Waits until it is noticed that some thread is held up.
+/// Waits until the watchdog notices a blocked thread.
 pub fn until_noticed() {
     until("a thread waits", || IS_SLOW.load(Ordering::Relaxed));
 }
 
-/// The disk of this test: a thread that reads it waits while another one writes.
+/// Stands in for the disk: readers block while the test holds the write lock.
 static DISK: RwLock<()> = RwLock::new(());
 
-/// Answers each byte. A 1 takes the disk.
+/// Echoes each byte. The byte 1 reads from the disk first.
 async fn serve(listener: TcpListener) {
     while let Ok((mut client, _)) = listener.accept().await {
         tokio::spawn(async move {
@@ -59,7 +59,7 @@ fn connect(address: SocketAddr) -> TcpStream {
     client
 }
 
-/// More wait than there are threads, one after another.
+/// More clients block, one after another, than there are workers.
 #[test]
 fn others_are_answered_while_some_wait_for_the_disk() {
     let runtime = two_threads();

@@ -1,5 +1,5 @@
-//! What consumers ask of a replica that has records in two places. Records leave the disk at any moment, so whatever was looked for
-//! there counts only if the log still begins as early afterwards.
+//! Reads from a partition with records both on disk and in the bucket. Local records can be deleted at any
+//! time, so a local result is valid only if the log start offset has not passed it afterwards.
 
 use kafka_protocol::ResponseError;
 use milena_archive::tier::{Located, TierError, Wanted};
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Partition {
-    /// The first offset of the partition, for a fetch from `offset`; -1 where it is not known.
+    /// Returns the log start offset to report to a fetch from `offset`, or -1 if it is unknown.
     pub(crate) fn start_for_fetch(&self, offset: i64) -> Result<i64, PartitionError> {
         let local_start = self.reader().log_start_offset();
         match self.log_start_with(local_start) {
@@ -23,7 +23,8 @@ impl Partition {
         }
     }
 
-    /// Fetches by `from_disk`, or what the cache has of the bucket. While that is nothing the fetch waits as for an append.
+    /// Fetches with `from_disk`, or from the cache of the bucket. Until the records are cached, the fetch
+    /// waits as it would for an append.
     pub(crate) fn fetch_from_tiers(
         &self,
         mut from: FetchFrom,
@@ -53,7 +54,7 @@ impl Partition {
             let found = Fetched { is_from_bucket: may_read, ..found };
             let Some(manifest) = self.manifest().filter(|_| may_read) else { return Ok(found) };
             if from.offset < manifest.start {
-                // Retention was faster than this fetch, which the next check tells.
+                // Retention overtook this fetch. The next `check_fetch` reports that.
                 continue;
             }
             let ReadLimits { max_bytes, whole_batch, .. } = limits;
@@ -70,32 +71,32 @@ impl Partition {
         }
     }
 
-    /// Batches of the cache. They stay in their file unless they are few, or have to be converted.
+    /// Returns batches from the cache. They are sent from the file unless they are small or need conversion.
     fn cached(&self, slice: FileSlice, limits: ReadLimits) -> Result<Records, PartitionError> {
         if slice.len > ALWAYS_IN_MEMORY && limits.in_memory < usize::MAX {
             return Ok(left_in_file(slice));
         }
         let unreadable =
-            || self.error(ResponseError::KafkaStorageError, "the cache of old records cannot be read");
+            || self.error(ResponseError::KafkaStorageError, "failed to read the cache of tiered records");
         watched(|| slice.read()).ok().flatten().map(Records::Memory).ok_or_else(unreadable)
     }
 
     fn tier_error(&self, error: &TierError) -> PartitionError {
         let code = match error {
             TierError::Damaged { .. } => ResponseError::CorruptMessage,
-            // Clients try again after this one.
+            // Clients retry this error.
             _ => ResponseError::KafkaStorageError,
         };
         self.error(code, error.to_string())
     }
 
-    /// Whether an answer about old records needs a manifest that this leader has not read yet.
+    /// Returns whether requests for old records must wait until this leader has read the manifest.
     pub fn awaits_manifest(&self) -> bool {
         self.is_leader()
             && (self.is_held() || self.log_start_with(self.reader().log_start_offset()).is_none())
     }
 
-    /// Where the partition begins, and where its log on disk does.
+    /// Returns the partition's log start offset and the local one.
     fn starts(&self) -> Result<(i64, i64), PartitionError> {
         let local_start = self.reader().log_start_offset();
         match self.log_start_with(local_start) {
@@ -107,11 +108,11 @@ impl Partition {
     fn manifest_unknown(&self) -> PartitionError {
         self.error(
             ResponseError::OffsetNotAvailable,
-            "the bucket has not told yet what it has of this partition",
+            "the leader has not read the partition's manifest from the bucket yet",
         )
     }
 
-    /// An offset, with the leader epoch that wrote it.
+    /// Returns `offset` with the leader epoch in which it was written.
     fn found_at(&self, offset: i64) -> FoundOffset {
         let reader = self.reader();
         let leader_epoch = match offset < reader.log_start_offset() {
@@ -121,20 +122,21 @@ impl Partition {
         FoundOffset { offset, timestamp: -1, leader_epoch: leader_epoch.unwrap_or(-1) }
     }
 
-    /// The log start offset.
+    /// Returns the log start offset.
     ///
     /// # Errors
-    /// OFFSET_NOT_AVAILABLE until the manifest is read: a consumer that began later would miss records.
+    /// OFFSET_NOT_AVAILABLE until the manifest is read, because a consumer that started later would skip
+    /// records.
     pub fn earliest_offset(&self) -> Result<FoundOffset, PartitionError> {
         match self.starts() {
             Ok((start, _)) => Ok(self.found_at(start)),
-            // A follower that is asked for what it has itself.
+            // A follower reports its local log start offset.
             Err(_) if !self.is_leader() => Ok(self.earliest_local_offset()),
             Err(error) => Err(error),
         }
     }
 
-    /// The last offset in the bucket (KIP-1005).
+    /// Returns the last offset in the bucket (KIP-1005).
     ///
     /// # Errors
     /// As [`Partition::earliest_offset`].
@@ -147,7 +149,7 @@ impl Partition {
         Ok(last.map_or(FoundOffset::NONE, |last| self.found_at(last)))
     }
 
-    /// The first offset that is yet to be copied to the bucket (KIP-1023).
+    /// Returns the first offset that has not been uploaded (KIP-1023).
     ///
     /// # Errors
     /// As [`Partition::earliest_offset`].
@@ -159,7 +161,7 @@ impl Partition {
         Ok(self.found_at(self.manifest().map_or(0, |manifest| manifest.end()).max(local_start)))
     }
 
-    /// Where a leader epoch ended that the log on disk has nothing of.
+    /// Returns the end offset of a leader epoch that ended before the local log starts.
     pub(crate) fn epoch_end_in_bucket(&self, epoch: i32) -> Option<(i32, i64)> {
         let manifest = self.manifest().filter(|_| epoch >= 0)?;
         manifest.epoch_end(epoch).filter(|(_, end)| *end <= self.reader().log_start_offset())
@@ -173,10 +175,10 @@ impl Partition {
         Ok(found)
     }
 
-    /// As [`Partition::offset_for_time`], in the bucket first.
+    /// Like [`Partition::offset_for_time`], but searches the bucket first.
     ///
     /// # Errors
-    /// The same; the bucket does not answer, or what it has is damaged.
+    /// Also fails if the bucket is unavailable or its data is corrupt.
     pub async fn search_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
         loop {
             let (start, local_start) = self.starts()?;
@@ -193,12 +195,12 @@ impl Partition {
         }
     }
 
-    /// As [`Partition::max_timestamp_offset`], in the bucket, too.
+    /// Like [`Partition::max_timestamp_offset`], but also searches the bucket.
     ///
     /// # Errors
     /// As [`Partition::search_time`].
     pub async fn search_max_timestamp(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        // What leaves the disk after this look is in the manifest that is looked at next.
+        // Search the disk first. Records that are deleted from it afterwards are in the manifest read next.
         let on_disk = self.max_timestamp_offset(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };

@@ -16,7 +16,7 @@ use milena_storage::{AppendInfo, LogReader, Origin};
 use super::{
     Partition, PartitionError, Waiter,
     accept::{ProduceVersion, accept},
-    exchanges::FollowerSlot,
+    follower_slots::FollowerSlot,
     guard,
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 
 /// Batch size in bytes above which validation runs as blocking work, so that it does not delay other
 /// connections.
-const LONG_CHECK: usize = 1 << 20;
+const BLOCKING_VALIDATION_BYTES: usize = 1 << 20;
 
 /// The result of a successful append.
 #[derive(Clone, Copy, Debug)]
@@ -91,10 +91,13 @@ impl Partition {
         }
         let now_ms = clock::now_ms();
         let config = self.config.load();
-        let accepted = aside(records.len() > LONG_CHECK, || accept(records, &config, version, now_ms))
-            .map_err(|error| PartitionError::records(self.index, &error))?;
+        let accepted =
+            aside(records.len() > BLOCKING_VALIDATION_BYTES, || accept(records, &config, version, now_ms))
+                .map_err(|error| PartitionError::records(self.index, &error))?;
         if let Some(demands) = config.schemas {
-            aside(accepted.bytes.len() > LONG_CHECK, || check_schemas(demands, &accepted.batch()))?;
+            aside(accepted.bytes.len() > BLOCKING_VALIDATION_BYTES, || {
+                check_schemas(demands, &accepted.batch())
+            })?;
         }
         watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, None))
     }
@@ -212,7 +215,8 @@ impl Partition {
                         "the leader changed or the producer's transaction ended during verification";
                     self.error(ResponseError::NotLeaderOrFollower, message)
                 }
-                _ => self.error(ResponseError::InvalidTxnState, "the transaction is not open in this partition"),
+                _ => self
+                    .error(ResponseError::InvalidTxnState, "the transaction is not open in this partition"),
             });
         }
         let header = &batch.header;
@@ -231,7 +235,7 @@ impl Partition {
         };
         self.advance();
         drop(log);
-        self.exchanges.each(FollowerSlot::urgent);
+        self.followers.each(FollowerSlot::urgent);
         self.traffic.count_produced(batch.bytes.len());
         Ok(Produced {
             base_offset: info.base_offset,

@@ -11,7 +11,9 @@ use milena_replication::{
 use milena_storage::{Log, StorageError};
 use tracing::{debug, info, warn};
 
-use super::{Partition, Waiter, exchanges::FollowerSlot, log_start, log_view::Seen, read::left_in_file};
+use super::{
+    Partition, Waiter, follower_slots::FollowerSlot, log_start, log_view::DiskLogView, read::left_in_file,
+};
 use crate::{
     clock,
     stalls::{aside, watched},
@@ -57,7 +59,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         // The follower may already have records that a concurrent append has not reported yet.
         let moved = self.note_ends(&mut replica, &reader);
-        let served = replica.fetch(fetch, &Seen(&reader), clock::steady_ms());
+        let served = replica.fetch(fetch, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
@@ -129,7 +131,7 @@ impl Partition {
 
     /// Registers a follower's slot for notifications about this partition.
     pub fn add_exchange(&self, follower: &Arc<FollowerSlot>) {
-        self.exchanges.add(follower);
+        self.followers.add(follower);
     }
 
     /// Returns whether `flush.messages` requires a flush before this replica reports its log end offset. If
@@ -155,7 +157,7 @@ impl Partition {
         log.as_ref()?;
         let replica = self.replica.lock();
         let follower = replica.follower()?;
-        Some((follower.leader(), follower.next_fetch(&Seen(&self.reader()))))
+        Some((follower.leader(), follower.next_fetch(&DiskLogView(&self.reader()))))
     }
 
     /// Applies the leader's response to the fetch `asked`.
@@ -168,7 +170,7 @@ impl Partition {
         let Some(log) = &mut *log else { return Taken::Nothing };
         let reader = self.reader();
         let step = |replica: &mut Replica| {
-            Some(replica.follower_mut()?.apply_response(asked, answer, &Seen(&reader)))
+            Some(replica.follower_mut()?.apply_response(asked, answer, &DiskLogView(&reader)))
         };
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();

@@ -17,12 +17,11 @@
 //! - An unavailable bucket is never treated as an empty one (rules 18 and 20).
 
 mod accept;
-mod anew;
 mod append;
 pub mod clock;
 mod error;
-mod exchanges;
 mod follow;
+mod follower_slots;
 mod guard;
 mod hosted;
 mod leadership;
@@ -33,6 +32,7 @@ mod overtaking;
 mod partition;
 mod placeholders;
 mod read;
+mod rebuild;
 mod remote;
 mod role;
 pub mod stalls;
@@ -47,8 +47,8 @@ mod watch;
 pub use accept::ProduceVersion;
 pub use append::{Acks, Produced};
 pub use error::PartitionError;
-pub use exchanges::{FollowerSlot, Signal};
 pub use follow::Taken;
+pub use follower_slots::{FollowerSlot, Signal};
 pub use hosted::{Hosted, HostedTopic};
 pub use log_start::restore_log_start;
 pub use mirror::Hold;

@@ -4,9 +4,9 @@ use milena_replication::LogView;
 use milena_storage::LogReader;
 
 /// A [`LogView`] of a log on disk.
-pub struct Seen<'a>(pub &'a LogReader);
+pub struct DiskLogView<'a>(pub &'a LogReader);
 
-impl LogView for Seen<'_> {
+impl LogView for DiskLogView<'_> {
     fn log_start(&self) -> i64 {
         self.0.log_start_offset()
     }

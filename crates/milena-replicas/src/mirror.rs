@@ -14,7 +14,7 @@ use milena_records::BatchHeader;
 use milena_storage::{Log, LogConfig, Origin, StorageError, producer::ProducerState};
 use parking_lot::Mutex;
 
-use super::{Partition, PartitionError, exchanges::FollowerSlot};
+use super::{Partition, PartitionError, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 /// The client writes that are paused.
@@ -147,7 +147,7 @@ impl Partition {
                     if (0..end).contains(&got)
                         && (log.log_start_offset(), log.log_end_offset()) == (end, end) =>
                 {
-                    begin_anew(log, got, leader_epoch, now_ms)?;
+                    restart_log(log, got, leader_epoch, now_ms)?;
                     log.append_as_follower(batches, now_ms)?;
                     log.delete_records(end).map(drop)
                 }
@@ -163,7 +163,7 @@ impl Partition {
     /// # Errors
     /// As [`Partition::store_mirrored`].
     pub fn skip_mirrored(&self, start: i64, end: i64, leader_epoch: i32) -> Result<(), PartitionError> {
-        self.change_mirrored(end, leader_epoch, |log, now_ms| begin_anew(log, start, leader_epoch, now_ms))?;
+        self.change_mirrored(end, leader_epoch, |log, now_ms| restart_log(log, start, leader_epoch, now_ms))?;
         self.delete_in_bucket(start);
         self.watchers.mark();
         Ok(())
@@ -188,7 +188,7 @@ impl Partition {
             // Advance even after an error, because the batches before the invalid one were appended.
             self.advance();
             drop(log);
-            self.exchanges.each(FollowerSlot::urgent);
+            self.followers.each(FollowerSlot::urgent);
             changed.map_err(|error| self.storage_error(&error))
         })
     }
@@ -204,14 +204,14 @@ impl Partition {
             if self.is_leader() && self.is_mirrored() && log.delete_records(start).is_ok() {
                 self.delete_in_bucket(start);
                 self.watchers.mark();
-                self.exchanges.each(FollowerSlot::queue);
+                self.followers.each(FollowerSlot::queue);
             }
         });
     }
 }
 
 /// Restarts the log at `start`. Truncation also drops the leader epoch, so it is assigned again.
-fn begin_anew(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Result<(), StorageError> {
+fn restart_log(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Result<(), StorageError> {
     log.truncate_fully_and_start_at(start, now_ms)?;
     log.assign_epoch(leader_epoch)
 }

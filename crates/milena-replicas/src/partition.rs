@@ -21,10 +21,10 @@ use uuid::Uuid;
 
 use super::{
     PartitionError, Traffic, Waiter,
-    exchanges::{Exchanges, FollowerSlot},
+    follower_slots::{FollowerSlot, FollowerSlots},
     leadership::LeadershipEpochs,
     log_start,
-    log_view::Seen,
+    log_view::DiskLogView,
     mirror::Mirroring,
     overtaking::EarlyBatches,
     remote::Remote,
@@ -34,7 +34,7 @@ use super::{
 use crate::clock;
 
 /// Minimum interval between log lines about a partition's storage errors.
-const COMPLAINT_INTERVAL_MS: i64 = 10_000;
+const ERROR_LOG_INTERVAL_MS: i64 = 10_000;
 
 /// A replica on this broker. An append holds the log's lock during its I/O. Replication messages take only
 /// the replication lock. Reads and waits for an acknowledgement take neither.
@@ -68,7 +68,7 @@ pub struct Partition {
     /// Offset below which records are flushed as `flush.messages` requires.
     pub(super) durable_end: AtomicI64,
     /// Time at which a storage error was last logged. Clients retry many times per second.
-    complained_at_ms: AtomicI64,
+    error_logged_at_ms: AtomicI64,
     /// Whether corrupt records were found on disk.
     damaged: AtomicBool,
     pub(super) waiters: Waiters,
@@ -77,7 +77,7 @@ pub struct Partition {
     /// Consumer fetches, which wait for the high watermark.
     pub(super) watchers: Watchers,
     /// Replication sessions of the followers.
-    pub(super) exchanges: Exchanges,
+    pub(super) followers: FollowerSlots,
     /// Whether the partition is queued for an ISR check.
     pub(super) isr_queued: AtomicBool,
     /// Whether the marker file for a rebuilt replica exists.
@@ -126,10 +126,10 @@ impl Partition {
             log: Mutex::new(Some(log)),
             replica: Mutex::new(Replica::new(me, remembered, false)),
             leadership: LeadershipEpochs::default(),
-            complained_at_ms: AtomicI64::new(0),
+            error_logged_at_ms: AtomicI64::new(0),
             damaged: AtomicBool::new(false),
             waiters: Waiters::default(),
-            exchanges: Exchanges::default(),
+            followers: FollowerSlots::default(),
             isr_queued: AtomicBool::new(false),
             is_copy_noted: AtomicBool::new(false),
             early: EarlyBatches::default(),
@@ -233,7 +233,7 @@ impl Partition {
         let start = log.delete_records(offset).map_err(|error| self.storage_error(&error))?;
         log_start::save(log);
         self.watchers.mark();
-        self.exchanges.each(FollowerSlot::queue);
+        self.followers.each(FollowerSlot::queue);
         Ok(self.delete_in_bucket(offset).unwrap_or(start))
     }
 
@@ -242,7 +242,7 @@ impl Partition {
     pub fn low_watermark(&self, is_up: impl Fn(i32) -> bool) -> i64 {
         let state = self.state();
         let others = state.replicas.iter().filter(|id| **id != self.me.broker && is_up(**id));
-        let lowest = others.map(|id| self.exchanges.log_start_of(*id)).min();
+        let lowest = others.map(|id| self.followers.log_start_of(*id)).min();
         lowest.unwrap_or(i64::MAX).min(self.reader().log_start_offset()).min(self.start_in_manifest())
     }
 
@@ -295,7 +295,7 @@ impl Partition {
         self.waiters.wake();
         self.flush_waiters.wake();
         self.watchers.mark();
-        self.exchanges.each(FollowerSlot::urgent);
+        self.followers.each(FollowerSlot::urgent);
     }
 
     /// Runs `work` under the log's lock, so it should do little I/O. Returns `None` if the log is closed.
@@ -332,7 +332,7 @@ impl Partition {
         // With both locks held no append is in progress, and without a leader none can follow.
         let log = self.log.lock();
         log.as_ref()?;
-        self.replica.lock().report(stored, &Seen(&self.reader()))
+        self.replica.lock().report(stored, &DiskLogView(&self.reader()))
     }
 
     /// Gives up leadership without knowing the next leader.
@@ -418,16 +418,16 @@ impl Partition {
             return refused;
         }
         let now_ms = clock::now_ms();
-        let last = self.complained_at_ms.load(Ordering::Relaxed);
-        let due = now_ms.saturating_sub(last) > COMPLAINT_INTERVAL_MS;
+        let last = self.error_logged_at_ms.load(Ordering::Relaxed);
+        let due = now_ms.saturating_sub(last) > ERROR_LOG_INTERVAL_MS;
         if let StorageError::Corrupt { .. } = error {
             self.damaged.store(true, Ordering::Relaxed);
             if due {
-                self.complained_at_ms.store(now_ms, Ordering::Relaxed);
+                self.error_logged_at_ms.store(now_ms, Ordering::Relaxed);
                 error!(partition = %self.name(), %error, "DAMAGE: corrupt records cannot be served; check the disk");
             }
         } else if refused.code == ResponseError::KafkaStorageError && due {
-            self.complained_at_ms.store(now_ms, Ordering::Relaxed);
+            self.error_logged_at_ms.store(now_ms, Ordering::Relaxed);
             error!(partition = %self.name(), %error, "the log cannot be used");
         }
         refused

@@ -10,7 +10,7 @@ use milena_replication::Replica;
 use milena_storage::{Log, Origin};
 use tracing::warn;
 
-use super::{Partition, PartitionError, exchanges::FollowerSlot};
+use super::{Partition, PartitionError, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 impl Partition {
@@ -54,7 +54,7 @@ impl Partition {
         }
         let moved = self.note_ends(replica, &self.reader());
         self.publish(replica, moved);
-        self.exchanges.each(FollowerSlot::urgent);
+        self.followers.each(FollowerSlot::urgent);
     }
 
     /// Fills offset `end` with a placeholder, because the source has a marker there.

@@ -290,7 +290,7 @@ impl Partition {
         // Most clients have no replica in their rack, so avoid the lock for them.
         near.peek()?;
         // A replica whose log starts later would make the consumer reset its offset.
-        let has_it = |id: &i32| (0..=offset).contains(&self.exchanges.log_start_of(*id));
+        let has_it = |id: &i32| (0..=offset).contains(&self.followers.log_start_of(*id));
         let near = near.filter(has_it);
         let replica = self.replica.lock();
         let leader = replica.leader()?;
@@ -354,7 +354,7 @@ impl Partition {
     /// # Errors
     /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may still be behind (rule 4).
     pub fn latest_offset(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        if !self.tells_latest(reach)? {
+        if !self.can_report_latest(reach)? {
             return Err(self.too_new());
         }
         Ok(self.latest_local_offset(reach))
@@ -368,7 +368,7 @@ impl Partition {
 
     /// Returns whether this leader may report the end offset for `reach` (rule 4). The log end offset is
     /// always known.
-    pub(super) fn tells_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
+    pub(super) fn can_report_latest(&self, reach: Reach) -> Result<bool, PartitionError> {
         if reach == Reach::LogEnd {
             return Ok(true);
         }
@@ -399,10 +399,10 @@ impl Partition {
     /// # Errors
     /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may be behind, or a storage error.
     pub fn offset_for_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
-        let tells_latest = self.tells_latest(reach)?;
+        let can_report_latest = self.can_report_latest(reach)?;
         let found = watched(|| self.reader().offset_for_timestamp(time_ms))
             .map_err(|error| self.storage_error(&error))?;
-        self.readable(reach, tells_latest, found)
+        self.readable(reach, can_report_latest, found)
     }
 
     /// Returns the log's end offset at `time_ms` and the base offsets of the segments before it, newest
@@ -417,7 +417,7 @@ impl Partition {
         if offsets.iter().all(|offset| *offset <= end) {
             return Ok(offsets);
         }
-        if !self.tells_latest(reach)? {
+        if !self.can_report_latest(reach)? {
             return Err(self.too_new());
         }
         Ok([end].into_iter().chain(offsets.into_iter().filter(|offset| *offset < end)).collect())
@@ -428,16 +428,16 @@ impl Partition {
     /// # Errors
     /// As [`Partition::offset_for_time`].
     pub fn max_timestamp_offset(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        let tells_latest = self.tells_latest(reach)?;
+        let can_report_latest = self.can_report_latest(reach)?;
         let found = watched(|| self.reader().max_timestamp()).map_err(|error| self.storage_error(&error))?;
-        self.readable(reach, tells_latest, found)
+        self.readable(reach, can_report_latest, found)
     }
 
     /// Hides a lookup result that is not visible with `reach`.
     pub(super) fn readable(
         &self,
         reach: Reach,
-        tells_latest: bool,
+        can_report_latest: bool,
         found: Option<TimestampOffset>,
     ) -> Result<FoundOffset, PartitionError> {
         match found.filter(|found| found.offset < self.end_of(reach)) {
@@ -446,7 +446,7 @@ impl Partition {
                 timestamp: found.timestamp,
                 leader_epoch: found.leader_epoch.unwrap_or(-1),
             }),
-            None if tells_latest => Ok(FoundOffset::NONE),
+            None if can_report_latest => Ok(FoundOffset::NONE),
             None => Err(self.too_new()),
         }
     }

@@ -7,7 +7,7 @@ use milena_replication::{Conditions, Learned, Replica, Source};
 use milena_storage::Log;
 use tracing::{debug, error, warn};
 
-use super::{Partition, exchanges::FollowerSlot};
+use super::{Partition, follower_slots::FollowerSlot};
 use crate::clock;
 
 impl Partition {
@@ -99,7 +99,7 @@ impl Partition {
             self.high_watermark.store(leader.high_watermark(), Ordering::Release);
             self.waiters.wake();
             self.watchers.mark();
-            self.exchanges.each(FollowerSlot::queue);
+            self.followers.each(FollowerSlot::queue);
         }
     }
 }

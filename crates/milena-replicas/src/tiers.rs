@@ -16,7 +16,7 @@ use milena_crds::partition::RemoteData;
 use milena_storage::{Log, LogReader};
 use tracing::{debug, warn};
 
-use super::{Partition, exchanges::FollowerSlot, log_start, remote::HOLD_FILE};
+use super::{Partition, follower_slots::FollowerSlot, log_start, remote::HOLD_FILE};
 use crate::clock;
 
 impl Partition {
@@ -183,8 +183,10 @@ impl LocalLog for Partition {
                 .then(|| log.delete_records(offset.min(most).max(0)).inspect(|_| log_start::save(log)))
         };
         match self.with_log(drop).flatten() {
-            Some(Ok(_)) => self.exchanges.each(FollowerSlot::queue),
-            Some(Err(error)) => debug!(partition = %self.name(), %error, "failed to delete uploaded segments from the local log"),
+            Some(Ok(_)) => self.followers.each(FollowerSlot::queue),
+            Some(Err(error)) => {
+                debug!(partition = %self.name(), %error, "failed to delete uploaded segments from the local log")
+            }
             None => {}
         }
     }

@@ -185,7 +185,7 @@ impl Partition {
             if let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) {
                 let found = archived.offset_for_time(&manifest, start..local_start, time_ms).await;
                 if let Some(found) = found.map_err(|error| self.tier_error(&error))? {
-                    return self.readable(reach, self.tells_latest(reach)?, Some(found));
+                    return self.readable(reach, self.can_report_latest(reach)?, Some(found));
                 }
             }
             let found = self.offset_for_time(reach, time_ms);
@@ -209,7 +209,7 @@ impl Partition {
         }
         let found = archived.newest_record(&manifest, start..local_start, on_disk.timestamp.max(0)).await;
         match found.map_err(|error| self.tier_error(&error))? {
-            Some(found) => self.readable(reach, self.tells_latest(reach)?, Some(found)),
+            Some(found) => self.readable(reach, self.can_report_latest(reach)?, Some(found)),
             None => Ok(on_disk),
         }
     }

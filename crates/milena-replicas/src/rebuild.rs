@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::Partition;
 
-const NOTE: &str = "copied-anew";
+const MARKER_FILE: &str = "copied-anew";
 
 impl Partition {
     /// Returns whether this replica started empty and has not been in sync since.
@@ -18,7 +18,7 @@ impl Partition {
             return false;
         }
         let is_noted = |log: &mut Log| {
-            let is_noted = log.dir().join(NOTE).exists();
+            let is_noted = log.dir().join(MARKER_FILE).exists();
             self.is_copy_noted.store(is_noted, Ordering::Relaxed);
             is_noted
         };
@@ -30,9 +30,11 @@ impl Partition {
         if self.state().isr.contains(&self.me) {
             return;
         }
-        match fs::File::create(log.dir().join(NOTE)) {
+        match fs::File::create(log.dir().join(MARKER_FILE)) {
             Ok(_) => self.is_copy_noted.store(true, Ordering::Relaxed),
-            Err(error) => debug!(partition = %self.name(), %error, "cannot create the marker file; a new leader will not throttle this replica"),
+            Err(error) => {
+                debug!(partition = %self.name(), %error, "cannot create the marker file; a new leader will not throttle this replica")
+            }
         }
     }
 
@@ -40,7 +42,7 @@ impl Partition {
     pub(super) fn note_copy_done(&self, log: &Log, state: &PartitionState) {
         if state.isr.contains(&self.me) && self.is_copy_noted.swap(false, Ordering::Relaxed) {
             // A leftover file only throttles catching up after the next restart, and is removed then.
-            let _ = fs::remove_file(log.dir().join(NOTE));
+            let _ = fs::remove_file(log.dir().join(MARKER_FILE));
         }
     }
 }

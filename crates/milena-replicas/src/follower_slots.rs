@@ -111,12 +111,12 @@ impl FollowerSlot {
 
 /// The replication sessions that follow one partition.
 #[derive(Debug, Default)]
-pub struct Exchanges {
+pub struct FollowerSlots {
     any: AtomicBool,
     list: Mutex<Vec<Weak<FollowerSlot>>>,
 }
 
-impl Exchanges {
+impl FollowerSlots {
     /// Adds a follower's slot. It is dropped from the list once its session ends.
     pub fn add(&self, follower: &Arc<FollowerSlot>) {
         let mut list = self.list.lock();

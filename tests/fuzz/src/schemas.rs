@@ -26,7 +26,7 @@ pub fn schema_and_record(input: &[u8]) {
     let record = parts.next().unwrap_or_default();
     for (format, sample) in SAMPLES {
         let Ok(schema) = Schema::parse(format, &text, &[]) else { continue };
-        drop((schema.normalized_text(), schema.check_defaults(), schema.decode(record)));
+        drop((schema.normalized_text(), schema.check_new(), schema.decode(record)));
         drop(["serialized", "resolved"].map(|name| schema.formatted_text(name)));
         drop(schema.encode(1, &String::from_utf8_lossy(record), None));
         if let Ok(sample) = Schema::parse(format, sample, &[]) {

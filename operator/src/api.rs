@@ -18,6 +18,8 @@ use crate::metrics::Metrics;
 
 /// Field manager of everything that the operator writes.
 pub const MANAGER: &str = "milena-operator";
+/// The label that names a node's zone.
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The field of a status that `requests` alone writes: a copy from before its last write would have a request carried out again.
 pub const CARRIED_OUT: &str = "carriedOut";
 

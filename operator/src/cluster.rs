@@ -1,23 +1,22 @@
 //! The objects that a KafkaCluster is made of: observe, validate, build, apply, status.
 
 mod apply;
-mod balanced;
 mod build;
 pub mod diff;
-mod editions;
-mod emptying;
+mod drain;
 mod listeners;
-mod lost;
+mod lost_nodes;
 mod node_ranges;
 mod object_storage;
-mod obstacles;
+mod pod_diagnostics;
 mod pools;
 mod quantity;
-mod record;
 mod replace;
 mod roll;
-mod sets;
+mod rollout_record;
+mod stateful_sets;
 mod status;
+mod template_revisions;
 mod upgrade;
 mod validate;
 mod volumes;
@@ -36,26 +35,22 @@ use milena_crds::{KafkaCluster, names};
 use tokio::time::timeout;
 
 use crate::api::within;
+use crate::cluster_identity;
 use crate::context::Context;
 use crate::error::Error;
-use crate::lasting;
-use crate::partitions::summarize;
-use crate::world::{Handle, OwnedName};
+use crate::state::{Handle, OwnedName, Summary, summarize};
 
 use apply::Problem;
-use record::Record;
 use replace::Replacement;
+use rollout_record::Record;
 use status::Findings;
 use validate::Resolved;
 
-pub use build::{CONTAINER, kinds, outside_kinds};
+pub use build::{kinds, outside_kinds};
 pub use listeners::sweep;
-pub use node_ranges::{ZONE_LABEL, tell_node_ranges, watch_nodes};
+pub use node_ranges::{tell_node_ranges, watch_nodes};
 pub use pools::pod_options;
-pub use sets::{Sets, list_pods};
-pub use status::Summary;
-pub use upgrade::Turns;
-pub use validate::Defaults;
+pub use stateful_sets::{Sets, list_pods};
 
 /// Shortest time between two rounds: what changes meanwhile is one round.
 const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
@@ -190,10 +185,10 @@ async fn round(
 ) -> Result<bool, Error> {
     if !is_paused(&observed.cluster) {
         // Before the pods, whose brokers tell it to clients.
-        if lasting::write_cluster_id(handle, context, &observed.cluster).await? {
+        if cluster_identity::write_cluster_id(handle, context, &observed.cluster).await? {
             return Ok(true);
         }
-        lasting::set_owners_of_secrets(handle, context, &observed.cluster).await?;
+        cluster_identity::set_owners_of_secrets(handle, context, &observed.cluster).await?;
     }
     memory.next_look = None;
     let mut findings = Findings::default();
@@ -279,7 +274,7 @@ async fn decide_on_pods(
     let config_map = observed.owned.get(&("configmaps".to_owned(), names::config_map(&cluster.name)));
     let before = Record::read(cluster, config_map.map(Arc::as_ref), &observed.sets)?;
     let upgrade = upgrade::step(context, observed, cluster, &before.images, &mut memory.upgrade).await?;
-    editions::choose(cluster, &before, &observed.sets)?;
+    template_revisions::choose(cluster, &before, &observed.sets)?;
     memory.next_look = upgrade.next_look;
     findings.notes.extend(upgrade.note);
     Ok(upgrade.rests)
@@ -325,6 +320,6 @@ async fn explain_unready_pods(
         return Ok(Vec::new());
     }
     let pods = list_pods(context, &cluster.namespace, &cluster.name).await?;
-    findings.obstacle = obstacles::find(context, cluster, &pods).await?;
-    lost::find(context, cluster, &pods).await
+    findings.obstacle = pod_diagnostics::find(context, cluster, &pods).await?;
+    lost_nodes::find(context, cluster, &pods).await
 }

@@ -4,8 +4,9 @@
 mod access;
 mod apply;
 mod connector;
+mod connector_api;
 mod decide;
-mod gathered;
+mod diagnostics;
 mod lag;
 mod objects;
 mod pod;
@@ -13,8 +14,7 @@ mod properties;
 mod references;
 mod rest;
 mod status;
-mod words;
-mod worker;
+mod worker_secrets;
 mod workers;
 
 #[cfg(test)]
@@ -35,8 +35,8 @@ use tokio::sync::watch::{self, Receiver, Sender};
 
 use crate::context::Context;
 use crate::leader::Namespaces;
+use crate::state::Clusters;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of, version_of};
-use crate::world::World;
 
 /// Wait between two looks while something is under way, and while nothing is: workers tell of no change by themselves.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,7 +92,7 @@ impl State {
 
 /// What all these tasks share.
 struct Shared {
-    world: Arc<World>,
+    clusters: Arc<Clusters>,
     claimed: Namespaces,
     state: Mutex<State>,
 }
@@ -104,9 +104,12 @@ impl Shared {
 }
 
 /// Starts the watches. Without the definitions, or the right to their objects, the operator goes on with all else.
-pub fn start(context: &Context, world: &Arc<World>, claimed: &Namespaces) {
-    let shared =
-        Arc::new(Shared { world: Arc::clone(world), claimed: claimed.clone(), state: Mutex::default() });
+pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces) {
+    let shared = Arc::new(Shared {
+        clusters: Arc::clone(clusters),
+        claimed: claimed.clone(),
+        state: Mutex::default(),
+    });
     for api in context.scope.apis(&context.client) {
         let shared = Arc::clone(&shared);
         let watch = watch_of(api, |connect: &KafkaConnect| Some(connect.name_any()));

@@ -6,11 +6,27 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use tokio::sync::watch;
 
 use crate::api::Scope;
-use crate::cluster::{Defaults, Turns};
+use crate::args::PullPolicy;
 use crate::error::Error;
-use crate::liveness::Identity;
+use crate::identity::Identity;
 use crate::metrics::Metrics;
+use crate::upgrade_slots::UpgradeSlots;
 use crate::watch::ObjectName;
+
+/// What the operator was installed with.
+#[derive(Clone, Debug)]
+pub struct Defaults {
+    /// Image of the brokers.
+    pub image: String,
+    /// When it is pulled.
+    pub pull_policy: PullPolicy,
+    /// Secrets with which it is pulled.
+    pub pull_secrets: Vec<String>,
+    /// What brokers log.
+    pub log: String,
+    /// Form of their log lines: `text` or `json`.
+    pub log_format: &'static str,
+}
 
 /// Shared by all tasks; a clone is the same thing.
 #[derive(Clone)]
@@ -22,7 +38,7 @@ pub struct Context {
     /// What brokers are made of where a KafkaCluster leaves it open.
     pub defaults: Defaults,
     /// Which clusters take a new image just now.
-    pub upgrade_turns: Turns,
+    pub upgrade_slots: UpgradeSlots,
     /// What is counted.
     pub metrics: Metrics,
     /// Namespace and name of the operator's Lease: what tells this installation from others.

@@ -4,7 +4,7 @@
 //! each other. [`Namespaces`] does the same for operators that were installed side by side.
 
 mod claim;
-mod earlier;
+mod legacy_operator;
 mod namespaces;
 
 use std::time::Duration;

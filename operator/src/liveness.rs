@@ -1,21 +1,14 @@
-//! Which brokers of a cluster live: one record of each, [`Brokers`], from its Lease and its pod, and one verdict. Where a
+//! Which brokers of a cluster live: one record of each, [`crate::brokers::Brokers`], from its Lease and its pod, and one verdict. Where a
 //! Lease says that too late or not for certain, [`Liveness`] finds out by connections and probes, and tells the others. Who speaks
 //! for a broker is not the Lease's to say, but that of the cluster's [`members`].
 
-mod brokers;
 mod connections;
 mod dead;
-mod expired;
-mod identity;
-mod lease;
+mod lease_expiry;
 mod members;
-mod overdue;
-mod services;
-mod untold;
+mod operator_key;
+mod pod_labels;
 mod zones;
-
-#[cfg(test)]
-mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,15 +18,13 @@ use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::context::Context;
-use crate::world::Handle;
+use crate::state::Handle;
 
-pub use brokers::{Brokers, Process};
 pub use connections::{Gone, ProbeOutcome, probe};
-pub use identity::Identity;
 
 use connections::Connections;
 use members::Keeping;
-use untold::Telling;
+use operator_key::Telling;
 
 /// What the operator does to know which brokers of one cluster live.
 pub struct Liveness {
@@ -56,7 +47,7 @@ impl Liveness {
         let connections = Connections::new(context.identity.clone(), connected, gone);
         let (confirmed, telling, keeping) = (BTreeSet::new(), Telling::default(), Keeping::default());
         let mut asking = JoinSet::new();
-        asking.spawn(overdue::ask_overdue_brokers(Arc::clone(&handle), context.identity.clone(), clock));
+        asking.spawn(lease_expiry::ask_overdue_brokers(Arc::clone(&handle), context.identity.clone(), clock));
         Self { handle, context, clock, connections, confirmed, telling, keeping, _asking: asking }
     }
 

@@ -1,36 +1,41 @@
 //! The operator: reconciles KafkaCluster and KafkaTopic objects.
 
-mod apart;
+mod anti_affinity;
 mod api;
 mod args;
-mod authority;
-mod belonging;
+mod backup;
+mod broker_client;
+mod brokers;
+mod ca;
 mod clock;
 mod cluster;
+mod cluster_identity;
 mod connect;
 mod context;
-mod copies;
-mod definitions;
+mod crds;
+mod delegates;
 mod error;
 mod hash;
 mod http;
+mod identity;
 mod installation;
-mod lasting;
 mod leader;
 mod liveness;
 mod logging;
 mod metrics;
 mod mirrors;
 mod namespaces;
+mod ownership;
 mod partitions;
 mod requests;
 mod scaling;
 mod schemas;
 mod secrets;
+mod startup;
+mod state;
+mod upgrade_slots;
 mod users;
 mod watch;
-mod watches;
-mod world;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
@@ -111,14 +116,14 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     let context = Context {
         client: client.clone(),
         scope: args.scope(),
-        defaults: cluster::Defaults {
+        defaults: context::Defaults {
             image: args.broker_image.clone(),
             pull_policy: args.broker_image_pull_policy,
             pull_secrets: args.pull_secrets(),
             log: args.broker_log.clone(),
             log_format: args.broker_log_format.name(),
         },
-        upgrade_turns: cluster::Turns::default(),
+        upgrade_slots: upgrade_slots::UpgradeSlots::default(),
         metrics: metrics.clone(),
         lease: (args.lease_namespace.clone(), args.lease_name.clone()),
         leader: leader_seen,
@@ -126,18 +131,18 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
         users_synced: users_synced_seen,
         mirrors_synced: mirrors_synced_seen,
         recorder: Recorder::new(client.clone(), reporter),
-        identity: liveness::Identity::new()?,
+        identity: identity::Identity::new()?,
     };
     if let Some(release) = args.adopt_definitions {
         tokio::spawn(installation::adopt_definitions(client.clone(), args.lease_namespace, release));
     }
-    let world = watches::start(&context, synced, users_synced, mirrors_synced, &ended);
+    let clusters = startup::start(&context, synced, users_synced, mirrors_synced, &ended);
     if let Some(address) = args.external_metrics_listen {
-        scaling::serve(address, args.pod_ip, &context, world)
+        scaling::serve(address, args.pod_ip, &context, clusters)
             .await
             .map_err(|error| format!("--external-metrics-listen {address}: {error}"))?;
     }
-    tokio::spawn(copies::lead_once_all_is_back(client.clone(), context.scope.clone(), holds, leader));
+    tokio::spawn(backup::lead_once_all_is_back(client.clone(), context.scope.clone(), holds, leader));
     let candidate = leader::Candidate::new(&context, args.identity, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));
 

@@ -17,12 +17,12 @@ use milena_crds::mirror::{MirrorRecords, Phase};
 use tokio::time::{sleep, timeout};
 
 use crate::api::owner;
+use crate::broker_client::Questions;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
-use crate::partitions::Questions;
-use crate::secrets::Owner;
-use crate::world::{Handle, State};
+use crate::ownership::Owner;
+use crate::state::{Handle, State};
 use records::Records;
 use sources::Sources;
 use statuses::Statuses;

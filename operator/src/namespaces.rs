@@ -4,13 +4,11 @@
 //! other there, and shows the delegate's status on the original. Nothing runs and nothing is watched for this until there is an
 //! original or a delegate.
 
+mod acls;
 mod connection;
-mod delegate;
 mod labels;
-mod permit;
 mod plan;
-mod register;
-mod rights;
+mod policy;
 mod secret;
 mod topics;
 mod user_names;
@@ -35,18 +33,17 @@ use tokio::time::sleep;
 
 use crate::api::within;
 use crate::context::Context;
+use crate::delegates::registry::{Books, Shelf};
 use crate::error::Error;
+use crate::state::{Clusters, Handle};
 use crate::watch::ObjectName;
-use crate::world::{Handle, World};
 use labels::LabelWatch;
-use permit::{Labelled, Namespaces, Permit, Policy};
 use plan::Scene;
-use register::Books;
+use policy::{Labelled, Namespaces, Permit, Policy};
 use secret::Handouts;
 use write::{Outcome, Writer};
 
 pub use plan::Refusal;
-pub use register::Register;
 pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
 /// A round looks at every original of a cluster: what comes within this time is looked at together.
@@ -57,15 +54,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(5);
 
 /// Starts a task for each cluster that has originals or delegates.
-pub async fn run(world: Arc<World>, context: Context) {
+pub async fn run(clusters: Arc<Clusters>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {
-        for books in world.register.opened().await {
+        for books in clusters.delegates.opened().await {
             let task = Task {
                 handouts: Handouts::new(Arc::clone(&books)),
                 writer: Writer::default(),
                 passwords: None,
-                world: Arc::clone(&world),
+                clusters: Arc::clone(&clusters),
                 context: context.clone(),
                 labels: Arc::clone(&labels),
                 books,
@@ -107,7 +104,7 @@ pub async fn refuse_namespace(
 
 /// Looks after the originals of one cluster.
 struct Task {
-    world: Arc<World>,
+    clusters: Arc<Clusters>,
     context: Context,
     books: Arc<Books>,
     labels: Arc<LabelWatch>,
@@ -120,7 +117,7 @@ struct Task {
 impl Task {
     async fn run(mut self) {
         let mut namespaces = self.labels.subscribe();
-        while self.context.working().await && !self.world.register.close_if_empty(&self.books) {
+        while self.context.working().await && !self.clusters.delegates.close_if_empty(&self.books) {
             let knew_users = *self.context.users_synced.borrow();
             let is_done = self.round(knew_users).await;
             sleep(MIN_ROUND_INTERVAL).await;
@@ -140,7 +137,7 @@ impl Task {
 
     /// Writes what is to be written. `false`: something is to be tried again.
     async fn round(&mut self, knows_users: bool) -> bool {
-        let handle = self.world.find(&self.books.cluster);
+        let handle = self.clusters.find(&self.books.cluster);
         let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());
         let cluster = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
         let policy = Policy::new(self.books.cluster.clone(), cluster, self.context.scope.clone());
@@ -176,7 +173,7 @@ impl Task {
         &mut self,
         scene: &Scene<'_>,
         handle: Option<&Handle>,
-        topics: &register::Shelf<KafkaTopic>,
+        topics: &Shelf<KafkaTopic>,
     ) -> Outcome {
         let shelf = self.books.shelf::<KafkaUser>();
         let allowed = shelf.originals.keys().filter(|name| scene.permit(&name.0) == Permit::Allowed);

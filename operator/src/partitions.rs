@@ -7,10 +7,9 @@
 
 mod annotations;
 mod events;
-mod objects;
-mod questions;
 mod statuses;
 mod summary;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,19 +26,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::broker_client::Questions;
 use crate::clock::{Clock, checked_now};
 use crate::context::Context;
 use crate::error::Error;
 use crate::liveness::{Gone, Liveness};
-use crate::world::Handle;
+use crate::state::{Handle, Versions, summarize};
 
 use events::Events;
 use statuses::Statuses;
 use summary::Told;
-
-pub use objects::{Objects, Versions};
-pub use questions::Questions;
-pub use summary::summarize;
 
 /// Objects written at once.
 const CONCURRENT_PARTITIONS_WRITES: usize = 4;
@@ -164,8 +160,8 @@ impl Task {
             wait = wait.max(self.end_restore(&cluster, &declared).await);
         }
         let writes = plan.chunks.into_iter().zip(versions);
-        let writes = writes
-            .map(|(write, version)| objects::write_and_apply(context, handle, &cluster, write, version));
+        let writes =
+            writes.map(|(write, version)| write::write_and_apply(context, handle, &cluster, write, version));
         let writes = futures::stream::iter(writes).buffer_unordered(CONCURRENT_PARTITIONS_WRITES).collect();
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());

@@ -31,7 +31,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::http;
-use crate::world::World;
+use crate::state::Clusters;
 use callers::Caller;
 use credentials::Credentials;
 use query::{Metric, Query, Route};
@@ -70,7 +70,7 @@ impl Refusal {
 
 struct Server {
     context: Context,
-    world: Arc<World>,
+    clusters: Arc<Clusters>,
     /// None until the authority is there.
     credentials: watch::Receiver<Option<Arc<Credentials>>>,
 }
@@ -83,10 +83,10 @@ pub async fn serve(
     address: SocketAddr,
     pod_ip: IpAddr,
     context: &Context,
-    world: Arc<World>,
+    clusters: Arc<Clusters>,
 ) -> io::Result<()> {
     let (sender, credentials) = watch::channel(None);
-    let server = Arc::new(Server { context: context.clone(), world, credentials });
+    let server = Arc::new(Server { context: context.clone(), clusters, credentials });
     let bound = http::listen(address, move |stream| {
         let server = Arc::clone(&server);
         async move {
@@ -139,7 +139,7 @@ impl Server {
         }
         let query = Query::parse(request.uri.query().unwrap_or_default())?;
         if self.context.may_write().is_ok() {
-            let value = lag::find(&self.context, &self.world, namespace, metric, &query).await?;
+            let value = lag::find(&self.context, &self.clusters, namespace, metric, &query).await?;
             return Ok(respond(StatusCode::OK, values(metric, &query, &value).to_string().into()));
         }
         if caller == Caller::Replica {

@@ -23,15 +23,15 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::api::{MANAGER, status_patch, within};
+use crate::broker_client::Questions;
+use crate::brokers::Process;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
 use crate::leader::Namespaces;
-use crate::liveness::Process;
 use crate::namespaces::refuse_namespace;
-use crate::partitions::Questions;
+use crate::state::{Clusters, Handle};
 use crate::watch::{ObjectName, Watch, deliver, name_of, trim};
-use crate::world::{Handle, World};
 use shelf::{Shelf, Shelves};
 
 /// A registered schema is looked up again so often: somebody may have deleted its subject.
@@ -44,7 +44,7 @@ const LABELS_LOOK: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches KafkaSchemas. An operator without their definition, or the right to them, goes on without.
-pub fn start(context: &Context, world: &Arc<World>, claimed: &Namespaces, clock: Clock) {
+pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces, clock: Clock) {
     let shelves = Arc::new(Shelves::default());
     for api in context.scope.apis(&context.client) {
         let watch: Watch<KafkaSchema> = Watch {
@@ -56,13 +56,13 @@ pub fn start(context: &Context, world: &Arc<World>, claimed: &Namespaces, clock:
             // Nothing is deleted with an object, so it does not matter why one goes.
             definition: None,
         };
-        let (shelves, context, world, claimed) =
-            (Arc::clone(&shelves), context.clone(), Arc::clone(world), claimed.clone());
+        let (shelves, context, clusters, claimed) =
+            (Arc::clone(&shelves), context.clone(), Arc::clone(clusters), claimed.clone());
         tokio::spawn(deliver(watch, context.metrics.clone(), move |change| {
             let Some(shelf) = shelves.apply(change) else { return };
             let task = Task {
                 shelf,
-                world: Arc::clone(&world),
+                clusters: Arc::clone(&clusters),
                 claimed: claimed.clone(),
                 operator: context.clone(),
                 context: context.clone(),
@@ -96,7 +96,7 @@ struct Permit {
 /// Looks after the KafkaSchemas of one cluster.
 struct Task {
     shelf: Arc<Shelf>,
-    world: Arc<World>,
+    clusters: Arc<Clusters>,
     claimed: Namespaces,
     /// May write while this replica holds the Lease.
     operator: Context,
@@ -194,7 +194,7 @@ impl Task {
 
     /// What is known of the cluster; `context` is then the one for its namespace.
     fn find_cluster(&mut self) -> Option<Arc<Handle>> {
-        let found = self.world.find(&self.shelf.cluster);
+        let found = self.clusters.find(&self.shelf.cluster);
         let handle = found.as_ref().map_or_else(Weak::new, Arc::downgrade);
         if !handle.ptr_eq(&self.handle) {
             self.context =

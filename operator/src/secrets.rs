@@ -1,6 +1,6 @@
 //! Secrets, each by its name: the operator never asks for all.
 
-pub mod rights;
+pub mod rbac;
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use milena_crds::names;
 use serde_json::Value;
 
 use crate::api::{MANAGER, within};
-use crate::belonging::{Claim, judge, with_owners};
 use crate::context::Context;
 use crate::error::Error;
+use crate::ownership::{Claim, Owner, judge, with_owners};
 
 /// What a Secret that the operator made is for: its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Component {
         }
     }
 
-    /// Whether it lasts as long as the volumes: [`crate::lasting`] gives it its owners.
+    /// Whether it lasts as long as the volumes: [`crate::cluster_identity`] gives it its owners.
     pub fn is_lasting(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }
@@ -96,17 +96,6 @@ pub struct Wanted<'a> {
     pub data: Vec<(&'static str, String)>,
     /// Its note on the certificate in it.
     pub certificate: Option<String>,
-}
-
-/// The object with which a Secret goes, and the KafkaCluster that it is for.
-#[derive(Clone, Debug)]
-pub struct Owner {
-    /// Namespace of all three.
-    pub namespace: String,
-    /// Name of the KafkaCluster.
-    pub cluster: String,
-    /// The KafkaCluster or a KafkaUser.
-    pub reference: OwnerReference,
 }
 
 impl Owner {

@@ -4,8 +4,8 @@
 //! all users of a cluster, with an entry each, which brokers write, too, for Kafka's tools.
 
 mod certificate;
+mod credentials;
 mod decide;
-mod entries;
 mod password;
 mod status;
 
@@ -24,14 +24,15 @@ use milena_certificates::Authority;
 use milena_crds::{KafkaUser, names};
 
 use crate::api::owner;
-use crate::authority;
+use crate::ca;
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::error::Error;
-use crate::secrets::{Known, Owner, Secrets};
-use crate::world::Handle;
+use crate::ownership::Owner;
+use crate::secrets::{Known, Secrets};
+use crate::state::Handle;
+use credentials::Entries;
 use decide::{Step, Trouble};
-use entries::Entries;
 
 pub use password::jaas_config;
 
@@ -139,7 +140,7 @@ async fn round(
     if memory.entries.as_ref().is_none_or(|entries| Some(entries.version()) != version)
         && (version.is_some() || has_passwords)
     {
-        memory.entries = Some(entries::load(context, cluster).await?);
+        memory.entries = Some(credentials::load(context, cluster).await?);
     }
     if let Some(entries) = &mut memory.entries {
         let stale = entries.stale(&observed.users);
@@ -228,7 +229,7 @@ async fn refresh_authority(
     {
         return Ok(());
     }
-    let kept = authority::keep(context, cluster, unix_time()).await?;
+    let kept = ca::keep(context, cluster, unix_time()).await?;
     memory.authority = Some((version, Instant::now(), kept.map(Arc::new)));
     Ok(())
 }

@@ -18,7 +18,7 @@ use kube::{
 use milena_kubeclient::{Guarded, WatchBackoff};
 use serde::de::DeserializeOwned;
 
-use crate::{definitions::Definition, metrics::Metrics};
+use crate::{crds::Definition, metrics::Metrics};
 
 /// What kubectl keeps of what it last applied.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";

@@ -11,14 +11,14 @@ use milena_crds::names;
 
 use super::build::Desired;
 use super::diff::{self, Applied, Reason};
-use super::sets::STATEFUL_SETS;
+use super::stateful_sets::STATEFUL_SETS;
 use super::validate::{Invalid, Resolved};
 use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, within};
-use crate::belonging::{self, Claim};
 use crate::context::Context;
 use crate::error::Error;
-use crate::world::{Handle, OwnedName};
+use crate::ownership::{self, Claim};
+use crate::state::{Handle, OwnedName};
 
 /// Why the cluster's objects are not as they should be.
 pub enum Problem {
@@ -135,9 +135,9 @@ async fn belongs(
         return Err(Problem::Error(Error::Conflict));
     }
     let (name, kind, owner) = (present.name_any(), &resource.kind, cluster.owner());
-    let mut claim = belonging::judge(&present.metadata, &owner);
+    let mut claim = ownership::judge(&present.metadata, &owner);
     if claim == Claim::Orphan {
-        claim = belonging::judge(&belonging::adopt(context, resource, &name, &owner, None).await?, &owner);
+        claim = ownership::judge(&ownership::adopt(context, resource, &name, &owner, None).await?, &owner);
     }
     if claim == Claim::Own {
         return Ok(());

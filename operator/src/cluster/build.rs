@@ -1,11 +1,11 @@
 //! Step three: the objects that a KafkaCluster is made of. Pure.
 
-mod access;
-mod additions;
 mod config;
+mod external_access;
 mod network;
-mod outside;
 mod pod;
+mod pod_extensions;
+mod rbac;
 mod stateful_set;
 
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ use super::pools::Pool;
 use super::validate::Resolved;
 use crate::api::{MANAGER, owner};
 
-pub use access::account_name;
-pub use additions::check_additions;
 pub use config::{FILE, properties, restart_settings};
-pub use outside::{BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, service_of_broker};
-pub use pod::{CONTAINER, IMAGE, NODE, is_log_volume, template};
+pub use external_access::{BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, service_of_broker};
+pub use pod::{IMAGE, NODE, is_log_volume, template};
+pub use pod_extensions::check_additions;
+pub use rbac::account_name;
 
 /// Kinds of objects that a KafkaCluster owns, in the order in which they are applied: what others need comes first.
 pub fn kinds() -> [ApiResource; 7] {
@@ -69,13 +69,13 @@ pub fn build(
     evictable: Evictable,
     served: Option<&Prepared>,
 ) -> Result<Vec<Desired>, serde_json::Error> {
-    let role = erase(access::role(cluster)).and_then(|role| {
-        Ok(Desired { otherwise: Some(erase(access::role_without_users(cluster))?.object), ..role })
+    let role = erase(rbac::role(cluster)).and_then(|role| {
+        Ok(Desired { otherwise: Some(erase(rbac::role_without_users(cluster))?.object), ..role })
     });
     let before = [
-        erase(access::service_account(cluster)),
+        erase(rbac::service_account(cluster)),
         role,
-        erase(access::role_binding(cluster)),
+        erase(rbac::role_binding(cluster)),
         config::config_map(cluster).and_then(erase),
         erase(network::headless_service(cluster)),
         erase(network::bootstrap_service(cluster)),
@@ -123,10 +123,10 @@ fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, 
         all.push(erase(config::authority(cluster, certificates))?);
     }
     for listener in cluster.outside_listeners() {
-        for service in outside::services(cluster, listener) {
+        for service in external_access::services(cluster, listener) {
             all.push(erase(service)?);
         }
-        for slice in outside::endpoint_slices(cluster, listener, &served.places) {
+        for slice in external_access::endpoint_slices(cluster, listener, &served.places) {
             all.push(erase(slice)?);
         }
     }

@@ -5,9 +5,9 @@
 //! condition says why.
 
 mod addresses;
-mod places;
 mod plan;
-mod reviews;
+mod pod_locations;
+mod token_reviews;
 
 #[cfg(test)]
 mod tests;
@@ -24,15 +24,15 @@ use milena_crds::names;
 
 use super::validate::{Invalid, Resolved};
 use super::{Observed, build, status};
-use crate::authority;
+use crate::ca;
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::error::Error;
-use crate::secrets::{Component, Secrets, Wanted, rights, text};
+use crate::secrets::{Component, Secrets, Wanted, rbac, text};
 
-pub use places::Place;
 pub use plan::{Plan, Trouble};
-pub use reviews::sweep;
+pub use pod_locations::Place;
+pub use token_reviews::sweep;
 
 /// Whether clients are served as the KafkaCluster asks.
 pub const LISTENERS: &str = "Listeners";
@@ -44,8 +44,8 @@ const LONGEST: Duration = Duration::from_secs(3600);
 /// What is remembered from round to round.
 #[derive(Default)]
 pub struct Memory {
-    nodes: places::Nodes,
-    reviews: reviews::Memory,
+    nodes: pod_locations::Nodes,
+    reviews: token_reviews::Memory,
     /// The cluster has no listeners of its own any more, and brokers were told.
     is_withdrawn: bool,
     /// The operator has the right to Secrets, or cannot have it.
@@ -98,7 +98,7 @@ pub async fn prepare(
     memory: &mut Memory,
 ) -> Result<Option<Prepared>, Error> {
     if !memory.has_asked {
-        rights::obtain(context, &cluster.owner()).await?;
+        rbac::obtain(context, &cluster.owner()).await?;
         memory.has_asked = true;
     }
     let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
@@ -124,12 +124,12 @@ pub async fn prepare(
         }
     }
     let now = unix_time();
-    let (authority, broken) = match authority::keep(context, &cluster.owner(), now).await? {
+    let (authority, broken) = match ca::keep(context, &cluster.owner(), now).await? {
         Ok(authority) => (Some(authority), None),
         Err(why) => (None, Some(why)),
     };
     let places = match cluster.outside_listeners().next() {
-        Some(_) => places::find(context, cluster).await?,
+        Some(_) => pod_locations::find(context, cluster).await?,
         None => Vec::new(),
     };
     let mut outside = BTreeMap::new();
@@ -224,7 +224,7 @@ pub async fn publish(
             }
         }
     }
-    reviews::bind(context, cluster, &mut memory.reviews).await
+    token_reviews::bind(context, cluster, &mut memory.reviews).await
 }
 
 /// Takes the document out of its Secret, which stays: brokers can tell that from a Secret that somebody has deleted by mistake, for
@@ -241,5 +241,5 @@ async fn withdraw(secrets: &Secrets<'_>, cluster: &Resolved, name: &str) -> Resu
 
 /// Takes away what does not go by itself with a cluster that is gone.
 pub async fn forget(context: &Context, namespace: &str, name: &str, memory: &mut Memory) {
-    reviews::unbind(context, namespace, name, &mut memory.reviews).await;
+    token_reviews::unbind(context, namespace, name, &mut memory.reviews).await;
 }

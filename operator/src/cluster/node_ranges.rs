@@ -19,14 +19,12 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::sleep;
 
 use super::is_paused;
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, ZONE_LABEL, within};
 use crate::context::Context;
 use crate::error::Error;
-use crate::world::Handle;
+use crate::state::Handle;
 
 use nodes::{Nodes, ZonedNode};
-
-pub use nodes::ZONE_LABEL;
 
 /// Nodes are large: a list brings so many at a time.
 const NODES_PER_PAGE: u32 = 50;

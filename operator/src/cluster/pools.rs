@@ -9,8 +9,8 @@ use milena_crds::names;
 use serde_json::Value;
 
 use super::build::check_additions;
-use super::editions::Basis;
-use super::sets::{self, Sets};
+use super::stateful_sets::{self, Sets};
+use super::template_revisions::Basis;
 use super::validate::{Invalid, MAX_NAME};
 use super::{quantity, volumes};
 
@@ -60,7 +60,7 @@ pub fn resolve(
     let mut wanted = all.map(|pool| as_written(name, spec, pool)).collect::<Result<Vec<Pool>, Invalid>>()?;
     // Two processes with one id would take each other's place without end.
     let mut owners = BTreeMap::new();
-    let running = live.iter().map(|(set, object)| (set, sets::ids(object)));
+    let running = live.iter().map(|(set, object)| (set, stateful_sets::ids(object)));
     for (set, ids) in running.chain(wanted.iter().map(|pool| (pool.set.as_str(), pool.ids.clone()))) {
         for id in ids {
             if let Some(other) = owners.insert(id, set).filter(|other| *other != set) {
@@ -77,7 +77,7 @@ pub fn resolve(
     }
     let retiring: Vec<(&str, Range<i32>)> = live
         .iter()
-        .map(|(set, object)| (set, sets::ids(object)))
+        .map(|(set, object)| (set, stateful_sets::ids(object)))
         .filter(|(set, ids)| {
             wanted.iter().all(|pool| pool.set != *set) && in_use.iter().any(|id| ids.contains(id))
         })
@@ -141,7 +141,7 @@ fn keep_what_is_used(
     taken: &BTreeSet<i32>,
 ) -> Result<(), Invalid> {
     if let Some(set) = live.get(&pool.set) {
-        let runs = sets::ids(set);
+        let runs = stateful_sets::ids(set);
         if let Some(last) = in_use.iter().rev().find(|id| runs.contains(id)) {
             if runs.start != pool.ids.start {
                 return Err(Invalid::spec(format!(

@@ -12,12 +12,12 @@ use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
 
 use super::validate::Resolved;
-use super::{emptying, status, volumes};
+use super::{drain, status, volumes};
 use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
 use crate::requests::{Done, finish};
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// Whether brokers have begun anew as the annotation asks; there only while it names some, or a node is lost.
 pub const REPLACED: &str = "BrokersReplaced";
@@ -68,7 +68,7 @@ pub async fn step(
 ) -> Result<Replacement, Error> {
     let Some(cluster) = handle.state().cluster.clone() else { return Ok(Replacement::default()) };
     let (text, known) = (cluster.annotations().get(names::REPLACE_BROKERS), remembered(&cluster));
-    if let Some(message) = text.and_then(|text| emptying::unknown(&cluster, names::REPLACE_BROKERS, text)) {
+    if let Some(message) = text.and_then(|text| drain::unknown(&cluster, names::REPLACE_BROKERS, text)) {
         return Ok(Replacement::new(known, "UnknownBrokers", message));
     }
     let asked: Vec<i32> =

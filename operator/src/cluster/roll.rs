@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 
 use super::Observed;
 use super::replace::{gone, only};
-use super::sets::{self, Sets};
+use super::stateful_sets::{self, Sets};
 use super::validate::Resolved;
 use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// What is waited for so long without any change does not come by itself.
 const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -64,7 +64,7 @@ pub async fn step(
         return Ok(Roll::default());
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &resolved.namespace);
-    let found = sets::list_pods(context, &resolved.namespace, &resolved.name).await?;
+    let found = stateful_sets::list_pods(context, &resolved.namespace, &resolved.name).await?;
     let mut pods = sets.read_pods(&found, Timestamp::now());
     let pod_of = |name: &String| found.iter().find(|pod| pod.name_any() == *name);
     for (id, since) in to_restart {

@@ -5,29 +5,27 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
-use milena_controller::{BalanceStanding, Evictable};
-use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus, MissingTopic};
+use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus};
 use milena_crds::topic::requests::Remembers as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
 
 use super::listeners::{self, LISTENERS, Prepared};
-use super::obstacles::Obstacle;
+use super::pod_diagnostics::Obstacle;
 use super::replace::Replacement;
 use super::roll::Roll;
-use super::sets::Sets;
+use super::stateful_sets::Sets;
 use super::upgrade::UPGRADED;
 use super::validate::{Invalid, Resolved};
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
-use super::{balanced, build, emptying, is_paused, object_storage};
+use super::{build, drain, is_paused, object_storage};
 use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
-use crate::partitions::summarize;
-use crate::world::Handle;
+use crate::state::{Handle, Summary, summarize};
 
 /// Whether the cluster serves.
 const READY: &str = "Ready";
@@ -39,61 +37,8 @@ const RESTORED: &str = "Restored";
 const PAUSED: &str = "Paused";
 /// Whether each broker has a node of its own; there only while some share one.
 const APART: &str = "BrokersApart";
-
-/// What the partitions' task knows that the status of the cluster tells.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Summary {
-    /// Topics of the cluster.
-    pub topics: i32,
-    /// Partitions of those.
-    pub partitions: i32,
-    /// Partitions without a leader.
-    pub offline: i32,
-    /// Partitions of which some replica is not in sync.
-    pub under_replicated: i32,
-    /// Topics that were found missing.
-    pub missing: Vec<MissingTopic>,
-    /// Brokers that hold a replica.
-    pub brokers_in_use: BTreeSet<i32>,
-    /// Brokers that cannot serve some of their partitions, with how many that are, where that can be told.
-    pub troubled: BTreeMap<i32, Option<usize>>,
-    /// Partitions that are held since etcd was restored.
-    pub held: i32,
-    /// Brokers that are waited for there.
-    pub awaited: BTreeSet<i32>,
-    /// A restore of etcd is declared.
-    pub declared: bool,
-    /// Partitions that move.
-    pub moving: i32,
-    /// Replicas that are still to leave a broker, or to go to one that joins.
-    pub to_move: i32,
-    /// Brokers that have had their share of partitions.
-    pub settled: BTreeSet<i32>,
-    /// Bytes that replicas which are being added lack.
-    pub bytes: i64,
-    /// Partitions that have moved since moves began.
-    pub moved: i32,
-    /// How many brokers are to have partitions.
-    pub staying: i32,
-    /// By broker that is to be emptied, although it is to run: how many replicas it has.
-    pub emptying: BTreeMap<i32, i32>,
-    /// Brokers that are to take what leaves others, and are away.
-    pub away: BTreeSet<i32>,
-    /// Topics that keep brokers from leaving: they have more replicas than there are brokers left.
-    pub stuck: Vec<String>,
-    /// Topics that keep brokers from leaving: they are paused.
-    pub left_alone: Vec<String>,
-    /// Which brokers may be evicted.
-    pub evictable: Evictable,
-    /// How the balance by load stands; none where there are no brokers to compare.
-    pub balance: Option<BalanceStanding>,
-    /// The version that every broker runs, if it is one.
-    pub version: Option<String>,
-    /// Brokers and the operator know each other by what nobody else may write.
-    pub has_all_members: bool,
-    /// What brokers say of their bucket.
-    pub object_storage: BTreeMap<i32, String>,
-}
+/// Whether disks and traffic of brokers are even; there only where there are several brokers.
+const BALANCED: &str = "Balanced";
 
 /// A condition that is there only while it is false.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,7 +120,7 @@ pub async fn report(
     let mut got = within(api.patch_status(&handle.name.1, &parameters, &patch)).await?;
     got.managed_fields_mut().clear();
     handle.state().take_status_answer(got.with_open_requests());
-    for (type_, news) in emptying::news(&cluster, &wanted) {
+    for (type_, news) in drain::news(&cluster, &wanted) {
         let message = news.message.clone();
         context.tell(&cluster.object_ref(&()), type_, &news.reason, "Reconcile", message).await;
     }
@@ -213,7 +158,7 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
         return no(problem.reason, problem.message.clone());
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
-        return match emptying::in_the_way(summary) {
+        return match drain::in_the_way(summary) {
             None => soon("ScalingDown", scaling_down(blocked, summary)),
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
@@ -267,10 +212,7 @@ pub(super) fn condition_before<'a>(cluster: &'a KafkaCluster, type_: &str) -> Op
 
 fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
-    format!(
-        "{runs} brokers go on running until {wanted} have all partitions: {}",
-        emptying::progress(summary)
-    )
+    format!("{runs} brokers go on running until {wanted} have all partitions: {}", drain::progress(summary))
 }
 
 fn scale_down_blocked(cluster: &Resolved, why: &str) -> String {
@@ -305,11 +247,11 @@ fn status(
         conditions: iter::once(ready(cluster, verdict))
             .chain(trouble(cluster, &summary.troubled))
             .chain(restored(cluster, &summary))
-            .chain(emptying::condition(cluster, &summary))
+            .chain(drain::condition(cluster, &summary))
             .chain(findings.replacement.condition(cluster))
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(known_members(cluster, &summary))
-            .chain(balanced::condition(cluster, &summary))
+            .chain(balanced(cluster, &summary))
             .chain(object_storage::condition(cluster, &summary.object_storage))
             .chain(more)
             .collect(),
@@ -421,6 +363,17 @@ pub(super) fn condition(
 fn now() -> Time {
     let now = Timestamp::now();
     Time(Timestamp::from_second(now.as_second()).unwrap_or(now))
+}
+
+/// The condition of type Balanced.
+fn balanced(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+    let standing = summary.balance.as_ref()?;
+    // An operator that takes over writes no status just to say that it does not know yet.
+    if let Some(before) = condition_before(cluster, BALANCED).filter(|_| standing.is_passing()) {
+        return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
+    }
+    let value = standing.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
+    Some(condition(cluster, BALANCED, value, standing.reason, standing.message.clone()))
 }
 
 #[cfg(test)]

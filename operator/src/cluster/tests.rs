@@ -1,9 +1,9 @@
 //! The pure steps: validate, build, and the decision to apply.
 
-mod editions;
 mod pods;
 mod pools;
 mod services;
+mod template_revisions;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,9 +16,10 @@ use serde_json::{Value, json};
 
 use super::build::{Desired, build};
 use super::diff::{self, Applied, Reason, decide};
-use super::sets::{STATEFUL_SETS, Sets};
-use super::validate::{Defaults, Invalid, Resolved, validate};
+use super::stateful_sets::{STATEFUL_SETS, Sets};
+use super::validate::{Invalid, Resolved, validate};
 use crate::args::PullPolicy;
+use crate::context::Defaults;
 
 fn cluster(spec: Value) -> KafkaCluster {
     let metadata =

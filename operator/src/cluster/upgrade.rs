@@ -2,7 +2,6 @@
 //! get in sync.
 
 mod decide;
-mod turns;
 mod windows;
 
 use std::time::{Duration, Instant};
@@ -12,18 +11,17 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_crds::names;
 
-use super::sets::{self, Sets};
+use super::stateful_sets::{self, Sets};
 use super::status::Note;
 use super::validate::Resolved;
 use super::{LOOK_AGAIN, Observed, build};
 use crate::context::Context;
 use crate::error::Error;
+use crate::upgrade_slots::UpgradeSlot;
 
 use decide::{Asked, Brokers, Progress};
-use turns::Turn;
 
 pub use decide::Images;
-pub use turns::Turns;
 pub use windows::Windows;
 
 /// Whether brokers run the image that is asked for; there only while they do not.
@@ -34,7 +32,7 @@ const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// What is remembered from round to round. A new operator waits for the first broker anew.
 #[derive(Default)]
 pub struct Memory {
-    turn: Option<Turn>,
+    turn: Option<UpgradeSlot>,
     /// Since when a broker with the new image is not in sync.
     waits_since: Option<Instant>,
 }
@@ -60,7 +58,7 @@ pub async fn step(
 ) -> Result<Outcome, Error> {
     let brokers = match before.is_upgrading() {
         true => {
-            let pods = sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
+            let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
             count_brokers(cluster, &pods, &before.current)
         }
         false => Brokers { wanted: cluster.pools.pods.len(), ..Brokers::default() },
@@ -77,7 +75,7 @@ pub async fn step(
     let mut turn = None;
     let (images, progress) = decide::decide(before, &asked, brokers, || {
         let taken =
-            wait_for_window(cluster).map_or_else(|| take_turn(context, cluster, memory.turn.take()), Err);
+            wait_for_window(cluster).map_or_else(|| acquire_slot(context, cluster, memory.turn.take()), Err);
         taken.map(|taken| turn = Some(taken)).err()
     });
     memory.turn = turn;
@@ -114,7 +112,7 @@ fn count_brokers(cluster: &Resolved, pods: &[Pod], image: &str) -> Brokers {
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;
         brokers.taken += usize::from(has_it);
-        brokers.in_sync += usize::from(has_it && pod.is_some_and(sets::is_ready));
+        brokers.in_sync += usize::from(has_it && pod.is_some_and(stateful_sets::is_ready));
     }
     brokers
 }
@@ -126,9 +124,13 @@ fn wait_for_window(cluster: &Resolved) -> Option<decide::Wait> {
     Some((FOR_WINDOW, format!("the next hours of spec.upgrade.windows begin {opens}")))
 }
 
-fn take_turn(context: &Context, cluster: &Resolved, held: Option<Turn>) -> Result<Turn, decide::Wait> {
+fn acquire_slot(
+    context: &Context,
+    cluster: &Resolved,
+    held: Option<UpgradeSlot>,
+) -> Result<UpgradeSlot, decide::Wait> {
     let (name, most) = (format!("{}/{}", cluster.namespace, cluster.name), cluster.upgrade.max_clusters);
-    held.map_or_else(|| context.upgrade_turns.take(name, most), Ok).map_err(|others| {
+    held.map_or_else(|| context.upgrade_slots.take(name, most), Ok).map_err(|others| {
         (
             "WaitingForOtherClusters",
             format!("spec.upgrade.maxClusters is {most}, and {} upgrades", others.join(", ")),

@@ -11,31 +11,16 @@ use milena_crds::settings::{
 
 use super::build;
 use super::pools::{self, Pools};
-use super::record::Record;
-use super::sets::Sets;
+use super::rollout_record::Record;
+use super::stateful_sets::Sets;
 use super::upgrade::{Images, Windows};
 use crate::api::owner;
-use crate::args::PullPolicy;
-use crate::secrets::Owner;
+use crate::context::Defaults;
+use crate::ownership::Owner;
 
 /// Longest name of a KafkaCluster, and of a StatefulSet: the StatefulSet controller puts it, with a hash of ten characters, into a
 /// label of the pods, and labels end at 63.
 pub const MAX_NAME: usize = 52;
-
-/// What the operator was installed with.
-#[derive(Clone, Debug)]
-pub struct Defaults {
-    /// Image of the brokers.
-    pub image: String,
-    /// When it is pulled.
-    pub pull_policy: PullPolicy,
-    /// Secrets with which it is pulled.
-    pub pull_secrets: Vec<String>,
-    /// What brokers log.
-    pub log: String,
-    /// Form of their log lines: `text` or `json`.
-    pub log_format: &'static str,
-}
 
 /// A KafkaCluster that can be built.
 #[derive(Clone, Debug)]

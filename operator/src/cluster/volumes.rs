@@ -20,7 +20,7 @@ use super::pools::Pool;
 use super::replace::gone;
 use super::status::Note;
 use super::validate::{Invalid, Resolved};
-use super::{Observed, build, quantity, sets};
+use super::{Observed, build, quantity, stateful_sets};
 use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
@@ -77,7 +77,7 @@ pub async fn step(
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
             // A size that no volume has reached may be taken back.
-            let is_reached = survey.have_template_size || !sets::is_observed(live);
+            let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {
                 let (field, size) = (&pool.storage_field, &pool.storage.size.0);
@@ -177,7 +177,7 @@ pub async fn make_way(
         let retain =
             json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain" } } });
         within(api.patch(&name, &by_operator(), &Patch::Merge(retain))).await?;
-    } else if live.metadata.deletion_timestamp.is_none() && sets::is_observed(live) {
+    } else if live.metadata.deletion_timestamp.is_none() && stateful_sets::is_observed(live) {
         tracing::info!(namespace = cluster.namespace, name, "making a StatefulSet anew for other volumes");
         let orphan = DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..as_read(live) };
         within(api.delete(&name, &orphan)).await?;
@@ -205,7 +205,7 @@ async fn delete_unbound_claims(
     let found = list(context, cluster).await?;
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    for pod in sets::ids(set).map(|id| milena_crds::names::pod(&set.name_any(), id)) {
+    for pod in stateful_sets::ids(set).map(|id| milena_crds::names::pod(&set.name_any(), id)) {
         let unbound: Vec<_> =
             of_pod(&found, &pod).filter(|claim| claims::is_unbound_copy(claim, template)).collect();
         for claim in &unbound {

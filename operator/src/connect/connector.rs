@@ -11,11 +11,11 @@ use milena_crds::connector::ConnectorState;
 use milena_crds::{KafkaConnector, KafkaConnectorStatus};
 use tokio::sync::watch::Receiver;
 
+use super::connector_api::{Worker, has_secrets};
 use super::decide::{self, Request, Restarts, Scene, Seen, Step};
 use super::references::{self, Settings};
 use super::rest::Failure;
 use super::status::{self, READY, Verdict};
-use super::worker::{Worker, has_secrets};
 use super::{BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, connect_of};
 use crate::error::Error;
 use crate::requests::{self, Done};

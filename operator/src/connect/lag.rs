@@ -9,7 +9,7 @@ use milena_crds::names;
 use tokio::time::timeout;
 
 use super::rest;
-use crate::world::Handle;
+use crate::state::Handle;
 
 const METRIC: &str = "milena_consumer_group_lag{";
 /// Workers are not kept waiting for a broker that hangs.

@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::decide::{Part, Seen, state_name};
+use super::diagnostics::explain_trace;
 use super::objects::drop_nulls;
 use super::references::hide;
-use super::words::explain_trace;
 use super::{Followed, Trouble, Workers};
 use crate::api::{MANAGER, status_patch, within};
 use crate::error::Error;

@@ -23,7 +23,8 @@ use super::properties::{self, REST_PORT};
 use super::references::{self, Reference, Settings, Values};
 use super::status::{self, READY, Verdict};
 use super::{
-    BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, gathered, lag, objects, rest, words,
+    BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, diagnostics, lag, objects, rest,
+    worker_secrets,
 };
 use crate::api::within;
 use crate::cluster::OPENSHIFT;
@@ -196,7 +197,8 @@ impl Task {
                 ..Access::default()
             }));
         };
-        let Some(cluster) = self.shared.world.find(&name).and_then(|handle| handle.state().cluster.clone())
+        let Some(cluster) =
+            self.shared.clusters.find(&name).and_then(|handle| handle.state().cluster.clone())
         else {
             let message = format!(
                 "there is no KafkaCluster {} in the namespace {}: make it, or change spec.cluster",
@@ -236,8 +238,8 @@ impl Task {
         for connector in connectors.iter().filter(|_| !properties::has_own_secrets(&connect)) {
             named.extend(references::rewrite(&mut given_settings(connector), &namespace).unwrap_or_default());
         }
-        let before = gathered::read_gathered(&context, &connect).await?;
-        let values = gathered::read_values(&context, &namespace, &named).await?;
+        let before = worker_secrets::read_gathered(&context, &connect).await?;
+        let values = worker_secrets::read_values(&context, &namespace, &named).await?;
         // Only then is it known what is in use.
         let is_current = connect
             .status
@@ -250,12 +252,12 @@ impl Task {
             named.iter().any(|reference| reference.file() == file)
                 || running.as_ref().is_none_or(|running| running.contains(&references::placeholder(file)))
         };
-        let content = gathered::content(&values, before.as_ref(), is_used);
+        let content = worker_secrets::content(&values, before.as_ref(), is_used);
         let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
         self.secrets = values;
         // In the next look: a kubelet has to have seen the Secret before it sees the pod.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
-            Some(secret) => gathered::hasten(&context, pods, &secret).await?,
+            Some(secret) => worker_secrets::hasten(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,
         }
         Ok(())
@@ -265,7 +267,7 @@ impl Task {
     async fn show_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
         let connect = self.followed.object.as_ref();
         let is_sink = |one: &Value| one.pointer("/info/type").is_some_and(|kind| kind == "sink");
-        let cluster = access::cluster_name(connect).and_then(|name| self.shared.world.find(&name));
+        let cluster = access::cluster_name(connect).and_then(|name| self.shared.clusters.find(&name));
         let lags = match cluster.filter(|_| listing.is_some_and(|all| all.values().any(is_sink))) {
             Some(cluster) => lag::read(&cluster).await,
             None => BTreeMap::new(),
@@ -344,7 +346,7 @@ pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answ
         return Err(Trouble::new("NoImageVolumes", message));
     }
     let staying = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
-    if let Some(message) = staying().find_map(words::explain_pod) {
+    if let Some(message) = staying().find_map(diagnostics::explain_pod) {
         return Err(Trouble::new("WorkerFailed", message));
     }
     let is_observed =

@@ -15,13 +15,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::claim::{self, Claim, Seen};
-use super::{WATCHES_ALL, earlier, held_by};
+use super::{WATCHES_ALL, held_by, legacy_operator};
 use crate::api::{Scope, within};
 use crate::cluster::is_paused;
 use crate::context::Context;
 use crate::error::Error;
+use crate::state::Handle;
 use crate::watch::name_of;
-use crate::world::Handle;
 
 /// The Lease in each namespace. With its dot it is called as no broker and no release is.
 const LEASE: &str = "milena.operator";
@@ -279,7 +279,7 @@ impl Claimant {
         self.ours.send_replace(false);
         // One that was there may be restarting.
         let patience = if self.other == Some(Other::Earlier) { DURATION } else { TIME_TO_SHOW };
-        earlier::is_looked_after(self.context(), &cluster, patience).await
+        legacy_operator::is_looked_after(self.context(), &cluster, patience).await
     }
 
     fn work(&mut self) {

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_internal::Endpoint;
@@ -14,7 +13,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Identity, Process};
+use crate::brokers::{Connected, Process};
+use crate::identity::Identity;
 
 /// How long a connection may take.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -23,44 +23,6 @@ const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A process that is gone: broker id and broker epoch.
 pub type Gone = (i32, i64);
-
-/// Brokers that have proven who they are over a connection that is still held: whatever their Leases say, they run. A clone is the
-/// same thing.
-#[derive(Clone, Debug, Default)]
-pub struct Connected(Arc<Mutex<BTreeMap<i32, u32>>>);
-
-impl Connected {
-    /// Whether that broker is among them.
-    pub fn has(&self, broker: i32) -> bool {
-        self.counts().contains_key(&broker)
-    }
-
-    /// It is, until the answer is dropped.
-    pub fn hold(&self, broker: i32) -> Held {
-        let mut counts = self.counts();
-        let count = counts.entry(broker).or_default();
-        *count = count.saturating_add(1);
-        Held(self.clone(), broker)
-    }
-
-    fn counts(&self) -> MutexGuard<'_, BTreeMap<i32, u32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// A connection to a broker that has proven who it is.
-pub struct Held(Connected, i32);
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        let mut counts = self.0.counts();
-        // The connection to its successor may have begun already.
-        if let Some(count) = counts.get_mut(&self.1) {
-            *count = count.saturating_sub(1);
-        }
-        counts.retain(|_, count| *count > 0);
-    }
-}
 
 /// One connection to each broker.
 pub struct Connections {
@@ -188,4 +150,36 @@ impl Haste {
 async fn until_closed(mut stream: impl AsyncRead + Unpin) {
     let mut byte = [0];
     while matches!(stream.read(&mut byte).await, Ok(1..)) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test]
+    async fn only_a_refusal_after_a_connection_says_that_a_process_is_gone() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (tell, mut gone) = mpsc::channel(1);
+        let task = tokio::spawn(keep_connected((3, 7), address, None, tell));
+        // A connection that is closed while the process still listens is made anew.
+        drop(listener.accept().await.unwrap());
+        let (stream, _) = listener.accept().await.unwrap();
+        assert!(gone.try_recv().is_err());
+        drop(listener);
+        drop(stream);
+        assert_eq!(gone.recv().await, Some((3, 7)));
+        task.await.unwrap();
+    }
+
+    #[test]
+    fn a_process_that_dies_slowly_is_asked_again_at_once_and_a_full_one_is_not() {
+        let (mut haste, long, brief) = (Haste::default(), SECOND, SECOND / 100);
+        let pauses = [long, brief, brief, brief, long, brief].map(|held| haste.pause_after(held).is_some());
+        assert_eq!(pauses, [false, false, true, true, false, false]);
+    }
 }

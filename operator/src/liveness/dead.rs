@@ -9,8 +9,8 @@ use milena_crds::names;
 use serde_json::json;
 
 use super::Liveness;
-use super::brokers::Unmarked;
 use crate::api::{MANAGER, within};
+use crate::brokers::Unmarked;
 use crate::error::Error;
 
 impl Liveness {

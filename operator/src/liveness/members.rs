@@ -2,7 +2,7 @@
 //! by. For those of earlier releases the operator does: what answers at the address that Kubernetes gave to a broker's pod is that
 //! broker, whatever stands in its Lease. All of that goes on beside elections, which wait for none of it.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,36 +18,13 @@ use tokio::time::sleep;
 
 use super::{Liveness, ProbeOutcome, probe};
 use crate::api::{MANAGER, owner, within};
+use crate::brokers::{Missing, Unproven};
 use crate::context::Context;
 use crate::error::Error;
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// Wait after something has failed.
 const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
-
-/// A broker whose Lease names another key than the one by which it is known, or that is not known at all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unproven {
-    /// Broker id.
-    pub broker: i32,
-    /// The broker epoch in its Lease.
-    pub epoch: i32,
-    /// The address of its pod.
-    pub address: IpAddr,
-    /// The port that its Lease names; none: it says that it runs the first release.
-    pub port: Option<u16>,
-}
-
-/// What is to be written.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Missing {
-    /// This operator's key.
-    pub operator: bool,
-    /// Brokers that have to prove who they are.
-    pub unproven: Vec<Unproven>,
-    /// Brokers that are known and are no more.
-    pub departed: Vec<i32>,
-}
 
 /// Whether members are being written.
 #[derive(Clone, Default)]

@@ -9,18 +9,9 @@ use milena_crds::names;
 use serde_json::json;
 
 use super::Liveness;
-use crate::api::{MANAGER, within};
-use crate::cluster::ZONE_LABEL;
+use crate::api::{MANAGER, ZONE_LABEL, within};
+use crate::brokers::Unzoned;
 use crate::error::Error;
-
-/// A broker whose Lease has another zone than its node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unzoned {
-    /// Broker id.
-    pub broker: i32,
-    /// The zone of its node.
-    pub zone: String,
-}
 
 impl Liveness {
     /// Reads the zones of nodes that are new, and writes them into Leases that have others. What fails is tried again in

@@ -9,8 +9,9 @@ use serde_json::json;
 
 use crate::context::Context;
 use crate::error::Error;
-use crate::secrets::{Owner, Secrets};
-use crate::world::Handle;
+use crate::ownership::Owner;
+use crate::secrets::Secrets;
+use crate::state::Handle;
 
 /// The records as they were read or written last.
 #[derive(Default)]

@@ -15,7 +15,7 @@ use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::hash::fnv1a;
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// When each status was written last.
 #[derive(Default)]

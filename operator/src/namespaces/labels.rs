@@ -11,7 +11,7 @@ use kube::runtime::watcher::Config;
 use kube::{Api, ResourceExt as _};
 use tokio::sync::watch::{Receiver, Sender};
 
-use super::permit::{Labelled, Namespaces};
+use super::policy::{Labelled, Namespaces};
 use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;

@@ -10,10 +10,10 @@ use milena_crds::{KafkaTopic, names};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::delegate::{Delegate, Kind, Record, delegate_name};
-use super::permit::{Namespaces, Permit, Policy};
-use super::register::Shelf;
+use super::policy::{Namespaces, Permit, Policy};
 use super::secret::Order;
+use crate::delegates::registry::Shelf;
+use crate::delegates::{Delegate, Kind, Record, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
 /// Type of the condition that every object has.

@@ -21,12 +21,13 @@ use tokio::task::AbortHandle;
 
 use super::connection::Settings;
 use super::plan::Refusal;
-use super::register::{Books, lock};
 use super::write::Shell;
 use crate::api::{MANAGER, within};
 use crate::context::Context;
+use crate::delegates::registry::{Books, lock};
 use crate::error::Error;
-use crate::secrets::{Owner, rights, text};
+use crate::ownership::Owner;
+use crate::secrets::{rbac, text};
 use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
@@ -264,7 +265,7 @@ async fn obtain_right(shell: &Shell<'_>, namespace: &str) -> Result<(), Error> {
         ..OwnerReference::default()
     };
     let owner = Owner { namespace: namespace.to_owned(), cluster: "kafkausers".to_owned(), reference };
-    rights::obtain(shell.context, &owner).await
+    rbac::obtain(shell.context, &owner).await
 }
 
 /// The password that a user is to have. `api` is of the original's namespace: no other's Secrets can be named.

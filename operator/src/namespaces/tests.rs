@@ -13,12 +13,12 @@ use milena_crds::{KafkaCluster, KafkaTopic};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::Register;
-use super::delegate::{Delegate, Kind, Record};
-use super::permit::{Labelled, Namespaces, Permit, Policy};
 use super::plan::{Job, Scene, Write};
-use super::register::Shelf;
+use super::policy::{Labelled, Namespaces, Permit, Policy};
 use crate::api::Scope;
+use crate::delegates::registry::DelegateRegistry;
+use crate::delegates::registry::Shelf;
+use crate::delegates::{Delegate, Kind, Record};
 use crate::watch::Change;
 
 fn yaml(text: &str) -> Value {
@@ -153,7 +153,7 @@ fn a_namespace_is_allowed_by_the_selector_alone() {
 
 #[tokio::test]
 async fn only_originals_and_delegates_are_kept() {
-    let register = Register::default();
+    let register = DelegateRegistry::default();
     let plain: KafkaTopic = object("kafka/plain", "spec: {cluster: plain}");
     assert!(register.sort_out(Change::Applied(plain)).is_some());
     let original: KafkaTopic = object("shop/a", "spec: {cluster: kafka/demo}");

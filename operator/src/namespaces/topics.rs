@@ -11,10 +11,10 @@ use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus, names};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::delegate::{Delegate, Kind as _, Record, delegate_name};
-use super::permit::Permit;
 use super::plan::{self, Job, NAME_TAKEN, READY, Refusal, SPEC_APPLIED, Scene, Write};
-use super::register::Shelf;
+use super::policy::Permit;
+use crate::delegates::registry::Shelf;
+use crate::delegates::{Delegate, Kind as _, Record, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
 /// Annotations that ask for something once: they move to the delegate.

@@ -10,8 +10,8 @@ use milena_auth::certificate::MappingRules;
 use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaClusterSpec, KafkaUser};
 
-use super::delegate::{Delegate, original_of};
 use super::plan::{NAME_TAKEN, Refusal};
+use crate::delegates::{Delegate, original_of};
 use crate::watch::{ObjectName, name_of};
 
 /// The name without what tells a certificate's user from a password's: the certificate for `alice` says `CN=alice`.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, KafkaUserSpec, KafkaUserStatus};
 
-use super::delegate::{Delegate, Kind as _, Record, original_of};
-use super::permit::Permit;
 use super::plan::{self, Job, READY, Refusal, SPEC_APPLIED, Scene, Write};
-use super::register::Shelf;
+use super::policy::Permit;
 use super::secret::{Given, Order};
 use super::user_names::{Names, gets_certificate};
-use super::{connection, rights, topics};
+use super::{acls, connection, topics};
+use crate::delegates::registry::Shelf;
+use crate::delegates::{Delegate, Kind as _, Record, original_of};
 use crate::hash::fnv1a;
 use crate::watch::{ObjectName, name_of};
 
@@ -105,7 +105,7 @@ impl Planner<'_> {
         spec.authentication.iter_mut().for_each(|how| how.password = None);
         let none = BTreeSet::new();
         let topics = self.topics.get(namespace).unwrap_or(&none);
-        let withheld = rights::narrow(&mut spec, &self.cluster.spec, namespace, topics);
+        let withheld = acls::narrow(&mut spec, &self.cluster.spec, namespace, topics);
         (spec, withheld)
     }
 

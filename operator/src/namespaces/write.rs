@@ -13,14 +13,14 @@ use milena_crds::namespaces::ORIGINAL;
 use milena_kubeclient::Annotation;
 use serde_json::{Value, json};
 
-use super::delegate::{Delegate, Kind, Record, original_of};
-use super::permit::{Labelled, Namespaces, Permit};
 use super::plan::{Job, READY, Scene, Write};
-use super::register::Books;
+use super::policy::{Labelled, Namespaces, Permit};
 use super::secret::Handouts;
 use super::topics;
 use crate::api::{MANAGER, within};
 use crate::context::Context;
+use crate::delegates::registry::Books;
+use crate::delegates::{Delegate, Kind, Record, original_of};
 use crate::error::Error;
 use crate::watch::name_of;
 

@@ -18,7 +18,7 @@ use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::requests::{Done, finish};
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// Annotations that asked for elections, taken away at once.
 const CONCURRENT_ANNOTATION_WRITES: usize = 16;

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::context::Context;
 use crate::hash::fnv1a;
-use crate::world::Handle;
+use crate::state::Handle;
 
 /// Events in line.
 const LINE: usize = 1024;

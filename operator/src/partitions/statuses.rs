@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use crate::api::{CARRIED_OUT, MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
+use crate::state::Handle;
 use crate::watch::trim;
-use crate::world::Handle;
 
 /// Writes under way at once. The API server takes about 1,000 small writes a second from sixteen writers.
 const CONCURRENT_STATUS_WRITES: usize = 16;

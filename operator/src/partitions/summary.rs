@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use milena_controller::lease::Instant;
-use milena_crds::restore::Declared;
 
-use crate::cluster::Summary;
 use crate::context::Context;
-use crate::world::{Handle, State};
+use crate::state::{Handle, Summary};
 
 /// News of replicas out of sync are told no more often than this.
 const MINOR_NEWS: Duration = Duration::from_secs(1);
@@ -56,41 +54,5 @@ impl Told {
         // Renewals of Leases, which tell how far moves are, wake no task.
         let moves = (self.summary.moving > 0).then(|| self.looked_at + MOVES_NEWS);
         self.due.into_iter().chain(moves).min()
-    }
-}
-
-/// What the cluster's status tells of topics, partitions and brokers.
-pub fn summarize(state: &State) -> Summary {
-    let summary = state.controller.summary();
-    let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let brokers = state.cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
-    let annotations = state.cluster.as_ref().and_then(|cluster| cluster.metadata.annotations.as_ref());
-    Summary {
-        topics: size(summary.topics),
-        partitions: size(summary.partitions),
-        offline: size(summary.offline),
-        under_replicated: size(summary.under_replicated),
-        missing: summary.missing,
-        brokers_in_use: summary.brokers_in_use,
-        troubled: state.brokers.troubled().iter().map(|(id, offline)| (*id, offline.count())).collect(),
-        held: size(summary.held),
-        awaited: summary.awaited,
-        declared: Declared::of(annotations).is_some(),
-        moving: size(summary.moving),
-        to_move: size(summary.to_move),
-        // What a Lease says may be older than that nothing moves any more.
-        bytes: if summary.moving > 0 { state.brokers.bytes_to_send() } else { 0 },
-        moved: size(summary.moved),
-        settled: summary.settled,
-        staying: size(summary.staying),
-        emptying: summary.emptying.into_iter().map(|(id, replicas)| (id, size(replicas))).collect(),
-        away: summary.away,
-        stuck: summary.stuck,
-        left_alone: summary.left_alone,
-        evictable: summary.evictable,
-        balance: summary.balance,
-        version: state.brokers.version(&brokers),
-        has_all_members: state.brokers.has_all_members(),
-        object_storage: state.brokers.object_storage(),
     }
 }

@@ -21,11 +21,13 @@ use tokio::time::timeout;
 use super::Refusal;
 use super::query::{Metric, Query};
 use crate::api::within;
+use crate::brokers::Process;
 use crate::context::Context;
 use crate::error::Error;
-use crate::liveness::{Identity, ProbeOutcome, Process, probe};
+use crate::identity::Identity;
+use crate::liveness::{ProbeOutcome, probe};
 use crate::namespaces::refuse_namespace;
-use crate::world::World;
+use crate::state::Clusters;
 
 /// How long a broker may take for one answer.
 const LAG_QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +35,7 @@ const LAG_QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lag as a quantity of Kubernetes, for an autoscaler in `namespace`.
 pub async fn find(
     context: &Context,
-    world: &World,
+    clusters: &Clusters,
     namespace: &str,
     metric: Metric,
     query: &Query,
@@ -49,7 +51,7 @@ pub async fn find(
             ));
         }
     };
-    let (cluster, processes) = world.find(&name).map_or_else(Default::default, |handle| {
+    let (cluster, processes) = clusters.find(&name).map_or_else(Default::default, |handle| {
         let state = handle.state();
         (state.cluster.clone(), state.brokers.processes())
     });

@@ -6,11 +6,11 @@ use milena_certificates::{Authority, judge_authorities};
 use milena_crds::KafkaUser;
 
 use super::decide::{Trouble, common_name, has_good_certificate};
-use crate::belonging::Claim;
 use crate::clock::unix_time;
 use crate::error::Error;
 use crate::hash::fnv1a;
-use crate::secrets::{Component, Known, Owner, Secrets, Wanted, text};
+use crate::ownership::{Claim, Owner};
+use crate::secrets::{Component, Known, Secrets, Wanted, text};
 
 /// Tells one authority, with the certificates that it has just now, from all others.
 pub fn mark(authority: &Authority) -> String {

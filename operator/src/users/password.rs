@@ -9,9 +9,9 @@ use rand::Rng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 
 use super::decide::{Trouble, version_of};
-use crate::belonging::Claim;
 use crate::error::Error;
-use crate::secrets::{Component, Known, Owner, Secrets, Wanted, text};
+use crate::ownership::{Claim, Owner};
+use crate::secrets::{Component, Known, Secrets, Wanted, text};
 
 /// Characters of a password that the operator makes: 190 random bits.
 const LENGTH: usize = 32;

@@ -8,7 +8,7 @@ use milena_crds::names;
 use milena_crds::settings::{Config, Effect, Update, broker_setting};
 
 use super::metadata;
-use crate::cluster::record::RECORD;
+use crate::cluster::rollout_record::RECORD;
 use crate::cluster::validate::Resolved;
 
 /// The key of the ConfigMap and the name of the file in the pod.

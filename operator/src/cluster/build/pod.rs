@@ -14,14 +14,13 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use milena_crds::names;
 use serde_json::Value;
 
-use super::{access, additions, config, label_selector, labels, pool_label};
-use crate::cluster::editions::{Basis, OVER_NODES, WITH_REQUESTS};
+use super::{config, label_selector, labels, pod_extensions, pool_label, rbac};
+use crate::brokers::CONTAINER;
 use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
+use crate::cluster::template_revisions::{Basis, OVER_NODES, WITH_REQUESTS};
 use crate::cluster::validate::Resolved;
 
-/// Name of the container with the broker.
-pub const CONTAINER: &str = "broker";
 /// Annotation of a pod: the image that it was made with.
 pub const IMAGE: &str = "milena.dev/image";
 /// What a broker requests where its KafkaCluster does not say. Without requests the kubelet evicts it first.
@@ -81,7 +80,7 @@ pub fn template(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<Value,
         }),
         spec: Some(pod_spec(cluster, pool, basis.edition)),
     })?;
-    additions::add(&mut template, &pool.pod);
+    pod_extensions::add(&mut template, &pool.pod);
     Ok(template)
 }
 
@@ -98,7 +97,7 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
         }
     }
     let is_user_open =
-        additions::leaves_user_open(options) || cluster.assigns_users && edition >= WITH_REQUESTS;
+        pod_extensions::leaves_user_open(options) || cluster.assigns_users && edition >= WITH_REQUESTS;
     let settings = Volume {
         name: CONFIG.to_owned(),
         config_map: Some(ConfigMapVolumeSource {
@@ -109,7 +108,7 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
     };
     let credentials = object_storage::credentials(&cluster.spec).map(|(volume, _)| volume);
     PodSpec {
-        service_account_name: Some(access::account_name(&cluster.name)),
+        service_account_name: Some(rbac::account_name(&cluster.name)),
         // Environment variables for every Service of the namespace would only slow down the start.
         enable_service_links: Some(false),
         termination_grace_period_seconds: Some(GRACE),

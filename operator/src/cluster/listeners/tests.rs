@@ -17,7 +17,7 @@ const NOW: i64 = 1_798_000_000;
 const DAY: i64 = 24 * 3600;
 
 /// What is around a cluster, and changes from one plan to the next.
-struct World {
+struct Clusters {
     cluster: Resolved,
     authority: Authority,
     secrets: BTreeMap<String, Option<Secret>>,
@@ -26,7 +26,7 @@ struct World {
     now: i64,
 }
 
-impl World {
+impl Clusters {
     fn new(listeners: Value) -> Self {
         Self {
             cluster: cluster(listeners),
@@ -86,22 +86,25 @@ fn reasons(plan: &Plan) -> Vec<&str> {
 
 #[test]
 fn one_certificate_with_every_name_serves_until_it_is_renewed() {
-    let mut world = World::new(json!([
+    let mut clusters = Clusters::new(json!([
         { "name": "plain", "port": 9092 },
         { "name": "pods", "port": 9093, "tls": true, "authentication": { "type": "serviceaccount" } },
         { "name": "certs", "port": 9094, "tls": true, "authentication": { "type": "tls" } },
     ]));
-    let first = world.plan();
+    let first = clusters.plan();
     assert!(first.troubles.is_empty(), "{:?}", first.troubles);
-    assert_eq!(world.served("plain").tls, None);
+    assert_eq!(clusters.served("plain").tls, None);
     assert_eq!(
-        world.served("plain").addresses[&2],
+        clusters.served("plain").addresses[&2],
         HostPort { host: "demo-broker-2.ns.svc".to_owned(), port: 9092 }
     );
-    let shown = world.shown("pods");
+    let shown = clusters.shown("pods");
     assert_eq!(shown.client_authorities, None, "clients are asked for no certificate");
-    assert_eq!(world.shown("certs").client_authorities.as_deref(), Some(world.authority.certificates()));
-    assert_eq!(world.shown("certs").certificate, shown.certificate);
+    assert_eq!(
+        clusters.shown("certs").client_authorities.as_deref(),
+        Some(clusters.authority.certificates())
+    );
+    assert_eq!(clusters.shown("certs").certificate, shown.certificate);
     for name in
         ["localhost", "demo-bootstrap", "demo-bootstrap.ns.svc", "demo-broker-0.ns.svc", "*.demo.ns.svc"]
     {
@@ -109,80 +112,80 @@ fn one_certificate_with_every_name_serves_until_it_is_renewed() {
     }
     let status = &first.statuses[1];
     assert_eq!(status.bootstrap_servers, "demo-bootstrap.ns.svc:9093");
-    assert_eq!(status.certificates, [world.authority.certificates()]);
+    assert_eq!(status.certificates, [clusters.authority.certificates()]);
     assert_eq!(status.token_endpoint.as_deref(), Some("https://demo-bootstrap.ns.svc:9093/token"));
     assert_eq!((&first.statuses[0].token_endpoint, &first.statuses[2].token_endpoint), (&None, &None));
     // Nothing changes for most of a year, and the next certificate is there long before this one's end.
-    world.now = first.renewal - 1;
-    assert_eq!(world.plan().served, first.served);
-    world.now = first.renewal;
-    let renewed = world.plan();
+    clusters.now = first.renewal - 1;
+    assert_eq!(clusters.plan().served, first.served);
+    clusters.now = first.renewal;
+    let renewed = clusters.plan();
     assert_ne!(renewed.served, first.served);
     assert!(renewed.renewal > first.renewal + 200 * DAY && first.renewal < NOW + 250 * DAY);
 }
 
 #[test]
 fn an_authority_of_the_users_is_looked_at_often() {
-    let mut world = World::new(json!([{ "name": "a", "port": 9093, "tls": true }]));
-    let plan = Plan { renewal: i64::MAX, ..world.plan() };
+    let mut clusters = Clusters::new(json!([{ "name": "a", "port": 9093, "tls": true }]));
+    let plan = Plan { renewal: i64::MAX, ..clusters.plan() };
     let mut prepared = Prepared { plan, ..Prepared::default() };
-    assert_eq!(prepared.next_look(&world.cluster), LONGEST);
+    assert_eq!(prepared.next_look(&clusters.cluster), LONGEST);
     prepared.has_own_authority = true;
-    assert_eq!(prepared.next_look(&world.cluster), SECRETS);
+    assert_eq!(prepared.next_look(&clusters.cluster), SECRETS);
 }
 
 #[test]
 fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     let listeners = |names: Value| json!([{ "name": "a", "port": 9093, "tls": true, "configuration": { "bootstrap": { "alternativeNames": names } } }]);
-    let mut world = World::new(listeners(json!([])));
-    let first = world.plan();
-    world.cluster.pools.pods = (0..4).map(|id| (id, format!("demo-{id}"))).collect();
-    let second = world.plan();
-    assert!(names(&world.shown("a")).contains(&"demo-broker-3.ns.svc".to_owned()));
+    let mut clusters = Clusters::new(listeners(json!([])));
+    let first = clusters.plan();
+    clusters.cluster.pools.pods = (0..4).map(|id| (id, format!("demo-{id}"))).collect();
+    let second = clusters.plan();
+    assert!(names(&clusters.shown("a")).contains(&"demo-broker-3.ns.svc".to_owned()));
     assert_ne!(second.served.listeners[0].tls, first.served.listeners[0].tls);
-    world.cluster.pools.pods = (0..3).map(|id| (id, format!("demo-{id}"))).collect();
-    assert_eq!(world.plan().served.listeners[0].tls, second.served.listeners[0].tls);
-    world.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9", "2001:DB8:0::9"])));
-    let signed = world.plan().served.listeners;
-    assert_eq!(world.plan().served.listeners[0].tls, signed[0].tls, "however an address is spelled");
-    let shown = names(&world.shown("a"));
+    clusters.cluster.pools.pods = (0..3).map(|id| (id, format!("demo-{id}"))).collect();
+    assert_eq!(clusters.plan().served.listeners[0].tls, second.served.listeners[0].tls);
+    clusters.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9", "2001:DB8:0::9"])));
+    let signed = clusters.plan().served.listeners;
+    assert_eq!(clusters.plan().served.listeners[0].tls, signed[0].tls, "however an address is spelled");
+    let shown = names(&clusters.shown("a"));
     assert!(["kafka.example", "203.0.113.9"].iter().all(|name| shown.iter().any(|has| has == name)));
-    let before = world.shown("a");
-    world.cluster = cluster(listeners(json!(["no name"])));
-    let refused = world.plan();
-    assert_eq!((reasons(&refused), world.shown("a")), (vec!["CertificateRefused"], before));
+    let before = clusters.shown("a");
+    clusters.cluster = cluster(listeners(json!(["no name"])));
+    let refused = clusters.plan();
+    assert_eq!((reasons(&refused), clusters.shown("a")), (vec!["CertificateRefused"], before));
     assert!(!refused.troubles[0].is_unserved && refused.troubles[0].message.contains("no name"));
-    world.cluster.pools.pods = (0..1000).map(|id| (id, format!("demo-{id}"))).collect();
-    world.cluster.spec = cluster(listeners(json!([]))).spec;
-    world.plan();
-    assert!(names(&world.shown("a")).len() < 20, "clients take no endless certificate");
+    clusters.cluster.pools.pods = (0..1000).map(|id| (id, format!("demo-{id}"))).collect();
+    clusters.cluster.spec = cluster(listeners(json!([]))).spec;
+    clusters.plan();
+    assert!(names(&clusters.shown("a")).len() < 20, "clients take no endless certificate");
 }
 
 #[test]
 fn a_certificate_that_cannot_be_used_leaves_the_one_before() {
     let own = json!({ "brokerCertChainAndKey": { "secretName": "mine" } });
-    let mut world = World::new(json!([
+    let mut clusters = Clusters::new(json!([
         { "name": "plain", "port": 9092 },
         { "name": "a", "port": 9093, "tls": true, "configuration": own },
     ]));
-    let missing = world.plan();
+    let missing = clusters.plan();
     assert_eq!((reasons(&missing), missing.served.listeners.len()), (vec!["CertificateRefused"], 1));
     assert!(
         missing.troubles[0].is_unserved && missing.troubles[0].message.contains("no Secret mine: make it")
     );
     let company = Authority::generate("company", NOW).unwrap();
     let good = company.sign_server(&["kafka.example".to_owned()], NOW).unwrap();
-    world.put("mine", &good.certificate, &good.key);
-    let served = world.plan();
-    assert_eq!((reasons(&served), world.shown("a").certificate), (vec![], good.certificate.clone()));
+    clusters.put("mine", &good.certificate, &good.key);
+    let served = clusters.plan();
+    assert_eq!((reasons(&served), clusters.shown("a").certificate), (vec![], good.certificate.clone()));
     let user = company.sign_user("alice", NOW).unwrap();
     for (certificate, key, says) in [
         ("nonsense", good.key.as_str(), "BEGIN CERTIFICATE"),
         (&good.certificate, &user.key, "another certificate"),
         (&user.certificate, &user.key, "serverAuth"),
     ] {
-        world.put("mine", certificate, key);
-        let refused = world.plan();
+        clusters.put("mine", certificate, key);
+        let refused = clusters.plan();
         assert_eq!(
             (reasons(&refused), &refused.served),
             (vec!["CertificateRefused"], &served.served),
@@ -192,32 +195,32 @@ fn a_certificate_that_cannot_be_used_leaves_the_one_before() {
         assert!(message.contains(says) && message.contains("before stays"), "{message}");
     }
     // Nobody renews it.
-    world.put("mine", &good.certificate, &good.key);
-    world.now = good.validity.end - 5 * DAY;
-    assert_eq!(reasons(&world.plan()), ["CertificateEnds"]);
-    let next = company.sign_server(&["kafka.example".to_owned()], world.now).unwrap();
-    world.put("mine", &next.certificate, &next.key);
-    assert_eq!((reasons(&world.plan()), world.shown("a").certificate), (vec![], next.certificate));
+    clusters.put("mine", &good.certificate, &good.key);
+    clusters.now = good.validity.end - 5 * DAY;
+    assert_eq!(reasons(&clusters.plan()), ["CertificateEnds"]);
+    let next = company.sign_server(&["kafka.example".to_owned()], clusters.now).unwrap();
+    clusters.put("mine", &next.certificate, &next.key);
+    assert_eq!((reasons(&clusters.plan()), clusters.shown("a").certificate), (vec![], next.certificate));
 }
 
 #[test]
 fn authorities_of_clients_and_issuers_come_from_secrets() {
     let trusts = json!([{ "secretName": "company", "certificate": "tls.crt" }]);
-    let mut world = World::new(json!([
+    let mut clusters = Clusters::new(json!([
         { "name": "a", "port": 9093, "tls": true, "authentication": { "type": "tls", "tlsTrustedCertificates": trusts } },
         { "name": "b", "port": 9094, "tls": true,
           "authentication": { "type": "oauth", "validIssuerUri": "https://id.example", "tlsTrustedCertificates": trusts } },
     ]));
     let company = Authority::generate("company", NOW).unwrap();
-    world.put("company", company.certificates(), company.key());
-    assert!(world.plan().troubles.is_empty());
-    let both = world.authority.certificates().to_owned() + company.certificates();
-    assert_eq!(world.shown("a").client_authorities, Some(both.clone()));
-    assert_eq!(world.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
-    world.secrets.insert("company".to_owned(), None);
-    assert_eq!(reasons(&world.plan()), ["CertificateRefused", "CertificateRefused"]);
-    assert_eq!(world.shown("a").client_authorities, Some(both), "those before stay");
-    assert_eq!(world.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
+    clusters.put("company", company.certificates(), company.key());
+    assert!(clusters.plan().troubles.is_empty());
+    let both = clusters.authority.certificates().to_owned() + company.certificates();
+    assert_eq!(clusters.shown("a").client_authorities, Some(both.clone()));
+    assert_eq!(clusters.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
+    clusters.secrets.insert("company".to_owned(), None);
+    assert_eq!(reasons(&clusters.plan()), ["CertificateRefused", "CertificateRefused"]);
+    assert_eq!(clusters.shown("a").client_authorities, Some(both), "those before stay");
+    assert_eq!(clusters.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
 }
 
 #[test]
@@ -226,17 +229,17 @@ fn a_way_to_log_in_that_is_none_leaves_the_one_before() {
         let way = json!({ "type": "tls", "principalMappingRules": rules });
         json!([{ "name": "a", "port": 9093, "tls": true, "authentication": way }])
     };
-    let mut world = World::new(with("nonsense"));
-    let plan = world.plan();
+    let mut clusters = Clusters::new(with("nonsense"));
+    let plan = clusters.plan();
     assert_eq!(reasons(&plan), ["AuthenticationRefused"]);
     assert!(plan.served.listeners.is_empty() && plan.troubles[0].is_unserved);
-    world.cluster = cluster(with("DEFAULT"));
-    assert!(world.plan().troubles.is_empty());
-    let before = world.served("a").authentication.clone();
-    world.cluster = cluster(with("RULE:(/x/"));
-    let plan = world.plan();
+    clusters.cluster = cluster(with("DEFAULT"));
+    assert!(clusters.plan().troubles.is_empty());
+    let before = clusters.served("a").authentication.clone();
+    clusters.cluster = cluster(with("RULE:(/x/"));
+    let plan = clusters.plan();
     assert!(!plan.troubles[0].is_unserved && plan.troubles[0].message.contains("principalMappingRules"));
-    assert_eq!(world.served("a").authentication, before);
+    assert_eq!(clusters.served("a").authentication, before);
 }
 
 /// The Service of a listener as the API server has it.
@@ -250,25 +253,25 @@ fn service(status: Value) -> Service {
 #[test]
 fn one_load_balancer_has_a_port_for_each_broker() {
     let given = json!([{ "broker": 1, "advertisedHost": "b1.example", "advertisedPort": 443 }]);
-    let mut world = World::new(json!([{
+    let mut clusters = Clusters::new(json!([{
         "name": "external", "port": 9094, "type": "loadbalancer", "tls": true, "configuration": { "brokers": given },
     }]));
-    let waits = addresses::of_load_balancer(&world.cluster, Some(&service(json!({}))), |_| None);
-    world.outside.insert("external".to_owned(), waits);
-    let waiting = world.plan();
+    let waits = addresses::of_load_balancer(&clusters.cluster, Some(&service(json!({}))), |_| None);
+    clusters.outside.insert("external".to_owned(), waits);
+    let waiting = clusters.plan();
     assert_eq!(reasons(&waiting), ["AddressUnknown"]);
     assert!(
         !waiting.troubles[0].is_unserved && waiting.troubles[0].message.contains("Service demo-external")
     );
     let ingress = json!({ "loadBalancer": { "ingress": [{ "ip": "203.0.113.7" }] } });
-    let found = addresses::of_load_balancer(&world.cluster, Some(&service(ingress)), |_| None);
-    world.outside.insert("external".to_owned(), found);
-    let plan = world.plan();
+    let found = addresses::of_load_balancer(&clusters.cluster, Some(&service(ingress)), |_| None);
+    clusters.outside.insert("external".to_owned(), found);
+    let plan = clusters.plan();
     let at = |host: &str, port| HostPort { host: host.to_owned(), port };
     let wanted = [at("203.0.113.7", 9095), at("b1.example", 443), at("203.0.113.7", 9097)];
-    assert_eq!(world.served("external").addresses, (0..).zip(wanted).collect());
+    assert_eq!(clusters.served("external").addresses, (0..).zip(wanted).collect());
     assert_eq!((reasons(&plan), plan.statuses[0].bootstrap_servers.as_str()), (vec![], "203.0.113.7:9094"));
-    let names = names(&world.shown("external"));
+    let names = names(&clusters.shown("external"));
     assert!(
         ["203.0.113.7", "b1.example"].iter().all(|name| names.iter().any(|has| has == name)),
         "{names:?}"
@@ -277,7 +280,7 @@ fn one_load_balancer_has_a_port_for_each_broker() {
 
 #[test]
 fn node_ports_are_reached_at_the_node_of_the_broker() {
-    let mut world = World::new(json!([{ "name": "external", "port": 9094, "type": "nodeport" }]));
+    let mut clusters = Clusters::new(json!([{ "name": "external", "port": 9094, "type": "nodeport" }]));
     let node = |addresses: Value| -> Node {
         serde_json::from_value(json!({ "metadata": {}, "status": { "addresses": addresses } })).unwrap()
     };
@@ -287,11 +290,11 @@ fn node_ports_are_reached_at_the_node_of_the_broker() {
     assert_eq!(addresses::of_node(&node(json!([name, inner, outer]))).as_deref(), Some("198.51.100.1"));
     assert_eq!(addresses::of_node(&node(json!([name, inner]))).as_deref(), Some("10.0.0.1"));
     let hosts = [(0, "10.0.0.1".to_owned()), (1, "2001:db8::1".to_owned())].into();
-    let found = addresses::of_node_ports(&world.cluster, Some(&service(json!({}))), &hosts);
-    world.outside.insert("external".to_owned(), found);
-    let plan = world.plan();
+    let found = addresses::of_node_ports(&clusters.cluster, Some(&service(json!({}))), &hosts);
+    clusters.outside.insert("external".to_owned(), found);
+    let plan = clusters.plan();
     assert_eq!(
-        world.served("external").addresses[&0],
+        clusters.served("external").addresses[&0],
         HostPort { host: "10.0.0.1".to_owned(), port: 29_095 }
     );
     assert_eq!(plan.statuses[0].bootstrap_servers, "10.0.0.1:29094,[2001:db8::1]:29094");
@@ -303,12 +306,12 @@ fn node_ports_are_reached_at_the_node_of_the_broker() {
 fn tools_that_ask_for_zookeeper_go_by_no_login_unless_the_cluster_says_so() {
     let try_out = |zookeeper: Value, way: Value| {
         let listener = json!({ "name": "a", "port": 9093, "authentication": way });
-        let mut world = World::new(json!([]));
-        world.cluster = resolved(
+        let mut clusters = Clusters::new(json!([]));
+        clusters.cluster = resolved(
             json!({ "storage": { "size": "1Gi" }, "zookeeper": zookeeper, "listeners": [{ "name": "b", "port": 9092 }, listener] }),
         );
-        let plan = world.plan();
-        (world.cluster.spec.zookeeper.is_some(), plan.troubles)
+        let plan = clusters.plan();
+        (clusters.cluster.spec.zookeeper.is_some(), plan.troubles)
     };
     let scram = json!({ "type": "scram-sha-512" });
     assert_eq!(try_out(json!({}), Value::Null), (true, vec![]));

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use milena_crds::zones::{AddressRange, RangesByZone};
 
-/// The label that names a node's zone.
-pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+use crate::api::ZONE_LABEL;
+
 /// Half of what the annotations of an object may have: the keys of brokers are there, too.
 const MAX_ANNOTATION_BYTES: usize = 128 * 1024;
 

@@ -10,7 +10,7 @@ use super::object;
 use crate::api::MANAGER;
 use crate::connect::decide::{self, Action, Part, Request, Restarts, Scene, Seen, Step};
 use crate::connect::references::{Found, Reference, Settings, Values, hide};
-use crate::connect::{Workers, gathered, lag, status, words};
+use crate::connect::{Workers, diagnostics, lag, status, worker_secrets};
 
 fn connector(config: &str) -> KafkaConnector {
     object("orders", &format!("spec: {{connect: work, class: Sink, tasksMax: 2, config: {config}}}"))
@@ -75,14 +75,14 @@ fn of_the_operators_secrets_workers_get_those_of_users_alone() {
         let mut secret: Secret = object("s", "data: {key: YQ==}");
         let labels = [(names::MANAGED_BY, MANAGER), (names::COMPONENT, component)];
         secret.labels_mut().extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(gathered::value_of(Some(&secret), &reference).is_ok(), is_given, "{component}");
+        assert_eq!(worker_secrets::value_of(Some(&secret), &reference).is_ok(), is_given, "{component}");
     }
 }
 
 #[test]
 fn a_key_stays_while_something_runs_with_it() {
     let before = object("s", "data: {old_key: YQ==, unused_key: YQ==, _marker: YQ==}");
-    let content = gathered::content(&values("p"), Some(&before), |file| file != "unused_key");
+    let content = worker_secrets::content(&values("p"), Some(&before), |file| file != "unused_key");
     let marker = Found::new("uid", b"p").marker();
     assert_eq!(content.keys().collect::<Vec<_>>(), [&marker, "db_password", "old_key"]);
 }
@@ -190,7 +190,7 @@ fn a_failure_is_told_in_a_sentence_without_secrets() {
     assert_eq!(hide("port 1", Some(&values("1"))), "port 1");
     assert_eq!(status::judge(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");
     assert_eq!(status::judge(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason, "Starting");
-    assert!(words::explain_trace(&"é".repeat(5000)).chars().count() < 700);
+    assert!(diagnostics::explain_trace(&"é".repeat(5000)).chars().count() < 700);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::object;
 use crate::connect::access::{self, Access};
 use crate::connect::pod::{self, Basis};
-use crate::connect::{objects, properties, words, workers};
+use crate::connect::{diagnostics, objects, properties, workers};
 
 fn connect(more: &str) -> KafkaConnect {
     object("work", &format!("spec: {{cluster: demo, image: a, {more}}}"))
@@ -139,8 +139,10 @@ fn a_worker_that_does_not_start_says_why() {
         ),
     ] {
         let container = json!({ "name": "connect", "ready": false, "restartCount": 0, "image": "", "imageID": "", "state": state });
-        let told =
-            words::explain_pod(&object::<Pod>("a", &format!("status: {{containerStatuses: [{container}]}}")));
+        let told = diagnostics::explain_pod(&object::<Pod>(
+            "a",
+            &format!("status: {{containerStatuses: [{container}]}}"),
+        ));
         assert_eq!(told.is_some(), said.is_some(), "{told:?}");
         assert!(told.as_deref().unwrap_or_default().ends_with(said.unwrap_or_default()), "{told:?}");
     }

@@ -3,10 +3,10 @@
 use milena_controller::TopicIdUse;
 use milena_crds::names;
 
-use super::super::delegate::delegate_name;
 use super::super::plan::Refusal;
 use super::super::topics::{dispose, plan};
 use super::*;
+use crate::delegates::delegate_name;
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 const NEW: &str = "spec: {cluster: kafka/demo}";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use milena_crds::KafkaUser;
 use milena_crds::user::AclPatternType;
 
-use super::super::rights::narrow;
+use super::super::acls::narrow;
 use super::super::users::{Known, plan};
 use super::*;
 

@@ -1,0 +1,294 @@
+//! Brokers that share a node are lost together. The scheduler keeps them apart where it can at that moment; here they come apart
+//! once there is a node for them, one at a time, when partitions can spare them. Where there is none, the status says so.
+
+mod nodes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::runtime::events::EventType;
+use kube::{Resource as _, ResourceExt as _};
+use milena_controller::roll::Next;
+use milena_crds::{KafkaCluster, names};
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::api::{MANAGER, within};
+use crate::cluster::{Sets, is_paused, list_pods, pod_options};
+use crate::context::Context;
+use crate::error::Error;
+use crate::state::Handle;
+
+/// Annotation of the StatefulSet: brokers that were restarted to leave a node and came back to it, each with the nodes that were
+/// free then. Only another free node is a reason to try again.
+const TRIED: &str = "milena.dev/tried-to-part";
+/// How often it is looked.
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// Looks after one cluster for as long as the operator runs.
+pub async fn run(handle: Arc<Handle>, context: Context) {
+    loop {
+        if !context.working().await || handle.is_closed() {
+            return;
+        }
+        match check_shared_nodes(&handle, &context).await {
+            Ok(shared) => tell(&handle, shared),
+            Err(error) if error.is_harmless() => {}
+            Err(error) => tracing::debug!(%error, "it is not known whether brokers share a node"),
+        }
+        if timeout(PERIOD, context.deposed()).await.is_ok() {
+            tell(&handle, None);
+        }
+    }
+}
+
+/// Has the status say it, where it is news.
+fn tell(handle: &Handle, shared: Option<String>) {
+    let mut state = handle.state();
+    if state.shared_nodes != shared {
+        state.shared_nodes = shared;
+        drop(state);
+        handle.wake_objects.notify_one();
+    }
+}
+
+/// Which brokers share a node, and what is done about it; none where none do.
+async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option<String>, Error> {
+    let Some(cluster) = handle.state().cluster.clone() else { return Ok(None) };
+    if is_paused(&cluster) || cluster.metadata.deletion_timestamp.is_some() {
+        return Ok(None);
+    }
+    let (namespace, name) = &handle.name;
+    let pods = list_pods(context, namespace, name).await?;
+    let shared = shared(name, &pods);
+    let Some(set) = stateful_set(handle) else { return Ok(None) };
+    let mut tried = tried(set.annotations().get(TRIED));
+    let before = tried.len();
+    tried.retain(|broker, _| {
+        shared.values().any(|brokers| brokers.contains(broker))
+            || !is_there(&cluster.spec.pod_name(name, *broker), &pods)
+    });
+    if tried.len() < before {
+        note(handle, context, &set, &tried).await?;
+    }
+    if shared.is_empty() {
+        return Ok(None);
+    }
+    let text: Vec<String> = shared
+        .iter()
+        .map(|(node, brokers)| format!("brokers {} run on node {node}", list(brokers)))
+        .collect();
+    let text = format!("{}: if it is lost, so are they together", text.join(", "));
+    let mut options = cluster.spec.pools.iter().map(|pool| &pool.pod).chain([&cluster.spec.pod]);
+    if options.any(|options| options.affinity.is_some() || options.topology_spread_constraints.is_some()) {
+        return Ok(Some(format!("{text}. spec.pod says where they run, and the operator leaves it at that")));
+    }
+    let why = separate_brokers(handle, context, &cluster, &pods, &shared, (set, tried)).await?;
+    Ok(Some(format!("{text}; {why}")))
+}
+
+/// Nodes with several brokers, and those.
+fn shared(cluster: &str, pods: &[Pod]) -> BTreeMap<String, BTreeSet<i32>> {
+    let mut all: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+    for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
+        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
+        if let Some((node, broker)) = node.zip(names::broker_of_pod(cluster, &pod.name_any())) {
+            all.entry(node).or_default().insert(broker);
+        }
+    }
+    all.retain(|_, brokers| brokers.len() > 1);
+    all
+}
+
+fn list(brokers: &BTreeSet<i32>) -> String {
+    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Restarts a broker that another node is free for; answers what is done, or what stands in the way.
+async fn separate_brokers(
+    handle: &Handle,
+    context: &Context,
+    cluster: &KafkaCluster,
+    pods: &[Pod],
+    shared: &BTreeMap<String, BTreeSet<i32>>,
+    (set, tried): (StatefulSet, Tried),
+) -> Result<String, Error> {
+    let api: Api<Node> = Api::all(context.client.clone());
+    let nodes = match within(api.list(&ListParams::default())).await {
+        Ok(nodes) => nodes.items,
+        Err(Error::Refused(reason)) => {
+            return Ok(format!("the operator may not see whether others are free ({reason})"));
+        }
+        Err(error) => return Err(error),
+    };
+    let taken: BTreeSet<&str> =
+        pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref()).collect();
+    let mut kept = Vec::new();
+    for broker in
+        shared.values().flat_map(|brokers| brokers.iter().rev().take(brokers.len().saturating_sub(1)))
+    {
+        let pool = cluster.spec.pools.iter().find(|pool| pool.ids().contains(broker));
+        let options = pod_options(&cluster.spec, pool);
+        let is_free =
+            |node: &&Node| !taken.contains(node.name_any().as_str()) && nodes::takes(node, &options);
+        let free: Vec<&Node> = nodes.iter().filter(is_free).collect();
+        if free.is_empty() {
+            continue;
+        }
+        let volumes = volumes(context, cluster, *broker, pods).await?;
+        let fits = free.iter().filter(|node| volumes.iter().all(|volume| nodes::reaches(node, volume)));
+        let fits: BTreeSet<String> = fits.map(|node| node.name_any()).collect();
+        let new = fits.iter().any(|node| !tried.get(broker).is_some_and(|tried| tried.contains(node)));
+        if !new {
+            kept.push(match fits.is_empty() {
+                true => format!("the volumes of broker {broker} are bound to its node"),
+                false => format!(
+                    "broker {broker} was restarted to leave, and came back: {} cannot take it",
+                    join(&fits)
+                ),
+            });
+            continue;
+        }
+        return restart(handle, context, cluster, &set, *broker, pods, (tried, fits)).await;
+    }
+    Ok(if kept.is_empty() {
+        "there is no node for them that has none: add one".to_owned()
+    } else {
+        kept.join(", ")
+    })
+}
+
+/// Restarts one broker as soon as partitions can spare it: the scheduler takes another node for it then.
+async fn restart(
+    handle: &Handle,
+    context: &Context,
+    cluster: &KafkaCluster,
+    set: &StatefulSet,
+    broker: i32,
+    pods: &[Pod],
+    (mut tried, free): (Tried, BTreeSet<String>),
+) -> Result<String, Error> {
+    let sets = Sets::among(&handle.state().owned);
+    if sets.have_old_pods() || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some()) {
+        return Ok("they come apart once other brokers have restarted".to_owned());
+    }
+    let mut pods_now = sets.read_pods(pods, Timestamp::now());
+    for (id, pod) in &mut pods_now.by_broker {
+        pod.is_current = *id != broker;
+    }
+    match handle.state().controller.next_restart(&pods_now) {
+        Next::Restart(_) => {}
+        Next::Wait(why) => return Ok(format!("broker {broker} is to leave for another: {why}")),
+        Next::Nothing => return Ok(String::new()),
+    }
+    context.may_write()?;
+    // Before it goes: it is not tried without end.
+    tried.entry(broker).or_default().extend(free.clone());
+    note(handle, context, set, &tried).await?;
+    let name = cluster.spec.pod_name(&handle.name.1, broker);
+    let uid = pods.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.uid());
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &handle.name.0);
+    let same = kube::api::Preconditions { uid, resource_version: None };
+    within(api.delete(&name, &kube::api::DeleteParams::default().preconditions(same))).await?;
+    let note =
+        format!("{name} shares its node with another broker, and restarts to leave for {}", join(&free));
+    context
+        .tell(&cluster.object_ref(&()), EventType::Normal, "BrokerLeavesNode", "RestartBroker", note)
+        .await;
+    Ok(format!("broker {broker} restarts to leave for another"))
+}
+
+/// The StatefulSet as the watch has it.
+fn stateful_set(handle: &Handle) -> Option<StatefulSet> {
+    let key = ("statefulsets".to_owned(), handle.name.1.clone());
+    let set = handle.state().owned.get(&key).cloned()?;
+    set.as_ref().clone().try_parse().ok()
+}
+
+/// Whether a broker has a pod that runs somewhere.
+fn is_there(name: &str, pods: &[Pod]) -> bool {
+    pods.iter().any(|pod| {
+        pod.name_any() == name
+            && pod.metadata.deletion_timestamp.is_none()
+            && pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
+    })
+}
+
+/// By broker: nodes that it was to go to.
+type Tried = BTreeMap<i32, BTreeSet<String>>;
+
+async fn note(handle: &Handle, context: &Context, set: &StatefulSet, tried: &Tried) -> Result<(), Error> {
+    context.may_write()?;
+    let text = if tried.is_empty() { None } else { Some(serde_json::to_string(tried)?) };
+    let patch = Patch::Merge(json!({ "metadata": { "uid": set.uid(), "annotations": { TRIED: text } } }));
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &handle.name.0);
+    within(sets.patch(&handle.name.1, &parameters, &patch)).await?;
+    Ok(())
+}
+
+fn tried(noted: Option<&String>) -> Tried {
+    noted.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+fn join(nodes: &BTreeSet<String>) -> String {
+    nodes.iter().map(String::as_str).collect::<Vec<_>>().join(" or ")
+}
+
+/// The volumes of a broker, which may be bound to some nodes.
+async fn volumes(
+    context: &Context,
+    cluster: &KafkaCluster,
+    broker: i32,
+    pods: &[Pod],
+) -> Result<Vec<PersistentVolume>, Error> {
+    let name = cluster.spec.pod_name(&cluster.name_any(), broker);
+    let spec = pods.iter().find(|pod| pod.name_any() == name).and_then(|pod| pod.spec.as_ref());
+    let claims = spec.into_iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let claims: BTreeSet<&str> = claims
+        .filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str()))
+        .collect();
+    let api: Api<PersistentVolumeClaim> =
+        Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
+    let selector = ListParams::default().labels(&format!("{}={}", names::CLUSTER, cluster.name_any()));
+    let found = within(api.list(&selector)).await?;
+    let bound = found.into_iter().filter(|claim| claims.contains(claim.name_any().as_str()));
+    let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
+    let mut all = Vec::new();
+    for volume in bound.filter_map(|claim| claim.spec?.volume_name) {
+        all.push(within(volumes.get(&volume)).await?);
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_on_one_node_are_found() {
+        let pod = |name: &str, node: &str| -> Pod {
+            serde_json::from_value(json!({
+                "metadata": { "name": name }, "spec": { "nodeName": node, "containers": [] },
+            }))
+            .unwrap()
+        };
+        let mut pods = vec![pod("demo-0", "a"), pod("demo-1", "b"), pod("demo-2", "a"), pod("other", "b")];
+        assert_eq!(shared("demo", &pods), [("a".to_owned(), [0, 2].into())].into());
+        pods[0].metadata.deletion_timestamp =
+            Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
+        assert!(shared("demo", &pods).is_empty());
+    }
+
+    #[test]
+    fn what_was_tried_is_read_back() {
+        let noted: Tried = [(1, ["a".to_owned()].into())].into();
+        assert_eq!(tried(Some(&serde_json::to_string(&noted).unwrap())), noted);
+        assert_eq!((tried(None), tried(Some(&"x".to_owned()))), (Tried::new(), Tried::new()));
+    }
+}

@@ -1,0 +1,92 @@
+//! The KafkaCluster was deleted: its copies go, and take along what brokers ran with.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::api::{Api, DeleteParams, Preconditions, PropagationPolicy};
+use kube::core::PartialObjectMeta;
+use milena_crds::{KafkaCluster, KafkaPartitions};
+use milena_internal::introduction::members;
+
+use super::save::{noted, secret_name, selector};
+use crate::api::within;
+use crate::cluster_identity;
+use crate::context::Context;
+use crate::crds::Uids;
+use crate::error::Error;
+use crate::state::Handle;
+
+/// Where a StatefulSet says whether its claims go with it.
+const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
+
+/// Deletes the copies of a cluster that has no KafkaCluster, unless that is still to come.
+pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
+    let (namespace, cluster) = &handle.name;
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
+    let found = match within(api.list_metadata(&selector(cluster))).await {
+        Ok(found) => found.items,
+        // The right to Secrets lasts as long as there are copies.
+        Err(Error::Refused(_)) => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    let first = found.iter().find(|one| one.name_any() == secret_name(cluster, 0));
+    let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
+    let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
+    let is_tied = handle.state().copies.owns_brokers(&uid);
+    // A restore brings Secrets before the KafkaCluster.
+    if !is_tied && !handle.state().copies.had_cluster {
+        return Ok(());
+    }
+    // Past every cache, for this takes the brokers away.
+    let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
+    let is_there = within(clusters.get_opt(cluster)).await?.is_some();
+    let now = Uids::read(&context.client).await?;
+    let has_ended = |one: &PartialObjectMeta<Secret>| {
+        noted(one.annotations()).is_some_and(|noted| noted.ended_by(&now).next().is_some())
+    };
+    if is_there || is_tied && found.iter().any(has_ended) {
+        return Err(Error::Conflict);
+    }
+    let is_orphaned = was_orphaned(context, handle).await?;
+    if is_orphaned {
+        tracing::info!(namespace, cluster, "the KafkaCluster was deleted alone: what it was made of stays");
+    } else {
+        tracing::info!(
+            namespace,
+            cluster,
+            "the KafkaCluster was deleted: everything that it was made of goes"
+        );
+        let volumes_go = is_tied && do_volumes_go(handle);
+        cluster_identity::settle_secrets(handle, context, volumes_go).await?;
+    }
+    // The first goes last, and takes the right to Secrets along.
+    for secret in found.into_iter().rev() {
+        context.may_write()?;
+        let parameters = DeleteParams {
+            preconditions: Some(Preconditions { uid: secret.uid(), resource_version: None }),
+            propagation_policy: is_orphaned.then_some(PropagationPolicy::Orphan),
+            ..DeleteParams::default()
+        };
+        match within(api.delete(&secret.name_any(), &parameters)).await {
+            Ok(_) | Err(Error::NotFound | Error::Conflict) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    handle.state().copies.had_cluster = false;
+    Ok(())
+}
+
+/// Whether the KafkaCluster was deleted with `--cascade=orphan`. The object with its members tells, also to an operator that did not
+/// run then: it has no second owner, so every other deletion takes it along.
+async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
+    let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
+    let found = within(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;
+    Ok(found.is_some_and(|found| found.owner_references().is_empty()))
+}
+
+/// Whether every claim goes with its StatefulSet. That counts, and not what the KafkaCluster said in its last moment.
+fn do_volumes_go(handle: &Handle) -> bool {
+    let state = handle.state();
+    let mut sets = state.owned.iter().filter(|((plural, _), _)| plural == "statefulsets").peekable();
+    sets.peek().is_some()
+        && sets.all(|(_, set)| set.data.pointer(WHEN_DELETED).is_some_and(|when| when == "Delete"))
+}

@@ -1,0 +1,107 @@
+//! Ties what brokers run with to two owners: the KafkaCluster, and the first Secret with copies, which no end of a definition takes
+//! away.
+
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{Api, ApiResource};
+use kube::{Resource as _, ResourceExt as _};
+use milena_crds::{KafkaPartitions, KafkaUser};
+
+use crate::api::{owner, within};
+use crate::cluster;
+use crate::context::Context;
+use crate::error::Error;
+use crate::ownership::{Owner, adopt};
+use crate::secrets::Secrets;
+use crate::state::Handle;
+use crate::state::backup_ledger::{Name, Owned, Part};
+
+/// What is to be done about the owners of an object.
+enum Step {
+    /// It is to have that owner, and the copies beside it.
+    Tie(OwnerReference),
+    /// It is to have that owner alone.
+    Adopt(OwnerReference),
+    /// It is the Secret of a KafkaUser that is gone.
+    Delete,
+}
+
+/// Gives every object the owners that it lacks: also where the KafkaCluster was made anew, or everything was restored.
+pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> Result<(), Error> {
+    let mut result = Ok(());
+    for ((plural, name), step) in untied(context, handle, first) {
+        let Some(kind) = kind_of(&plural) else { continue };
+        let (reference, second) = match step {
+            Step::Tie(reference) => (reference, Some(first)),
+            Step::Adopt(reference) => (reference, None),
+            Step::Delete => {
+                delete_users_secret(context, handle, &name).await?;
+                continue;
+            }
+        };
+        let owner = Owner { namespace: handle.name.0.clone(), cluster: handle.name.1.clone(), reference };
+        match adopt(context, &kind, &name, &owner, second).await {
+            Ok(got) => {
+                let mut state = handle.state();
+                if !state.is_deleted_since(&got) {
+                    state.copies.see(&plural, &name, Some(&got));
+                }
+            }
+            Err(Error::NotFound) => {}
+            // A Lease changes each second: the other objects do not wait for it.
+            Err(Error::Conflict) => result = Err(Error::Conflict),
+            Err(error) => return Err(error),
+        }
+    }
+    result
+}
+
+/// Deletes the Secret of a KafkaUser that is gone.
+async fn delete_users_secret(context: &Context, handle: &Handle, name: &str) -> Result<(), Error> {
+    let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &handle.name.0);
+    if within(users.get_opt(name)).await?.is_some() {
+        return Ok(());
+    }
+    Secrets::new(context, &handle.name.0).delete(name, None).await
+}
+
+/// Objects that lack an owner, or are to go.
+fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Name, Step)> {
+    let state = handle.state();
+    let knows_users = *context.users_synced.borrow();
+    let cluster = state.cluster.as_ref();
+    let cluster = cluster
+        .filter(|cluster| !cluster::is_paused(cluster) && cluster.metadata.deletion_timestamp.is_none());
+    let Some((cluster, uid)) = cluster.and_then(|cluster| Some((cluster, cluster.uid()?))) else {
+        return Vec::new();
+    };
+    let main = owner(&handle.name.1, &uid);
+    let step = |(name, owned): (&Name, &Owned)| {
+        let has = |one: &OwnerReference| owned.owners.contains(&one.uid);
+        let step = match owned.part {
+            Part::Lasting if !cluster.spec.storage.delete_with_cluster => None,
+            Part::Lasting | Part::Ordinary => (!has(&main) || !has(first)).then(|| Step::Tie(main.clone())),
+            Part::Members => (!has(&main)).then(|| Step::Adopt(main.clone())),
+            Part::Users if !knows_users => None,
+            // A user adopts its Secret itself, once it has looked at the content.
+            Part::Users => match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
+                Some(user) => (has(&user) && !has(first)).then_some(Step::Tie(user)),
+                // Kubernetes deletes it by itself where it has no second owner.
+                None => has(first).then_some(Step::Delete),
+            },
+        };
+        Some((name.clone(), step?))
+    };
+    state.copies.owned().filter_map(step).collect()
+}
+
+fn kind_of(plural: &str) -> Option<ApiResource> {
+    let others = [
+        ApiResource::erase::<Secret>(&()),
+        ApiResource::erase::<Lease>(&()),
+        ApiResource::erase::<KafkaPartitions>(&()),
+    ];
+    let all = cluster::kinds().into_iter().chain(cluster::outside_kinds()).chain(others);
+    all.into_iter().find(|kind| kind.plural == plural)
+}

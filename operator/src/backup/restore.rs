@@ -1,0 +1,188 @@
+//! Makes objects again whose definitions were deleted, once those are back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::core::GroupVersionKind;
+use kube::{Client, ResourceExt as _};
+use milena_crds::{GROUP, KafkaTopic, VERSION, names};
+use serde_json::json;
+use tokio::sync::watch::{Receiver, Sender};
+use tokio::time::sleep;
+
+use super::save::{note, noted, secret_name, selector};
+use crate::api::{MANAGER, Scope, within};
+use crate::crds::Uids;
+use crate::error::Error;
+use crate::secrets::text;
+use crate::state::cluster_label;
+use crate::watch::ObjectName;
+
+/// Wait after something failed.
+const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Wait for a definition that is missing.
+const MISSING: Duration = Duration::from_secs(1);
+/// Objects that are made at once.
+const CONCURRENT_RECREATIONS: usize = 16;
+
+/// Lets this replica work, once it has `held` the Lease, as soon as everything is there that it is to look after: what is
+/// missing must not count as deleted.
+pub async fn lead_once_all_is_back(
+    client: Client,
+    scope: Scope,
+    mut held: Receiver<bool>,
+    leader: Sender<bool>,
+) {
+    while held.wait_for(|held| *held).await.is_ok() {
+        let mut until_lost = held.clone();
+        tokio::select! {
+            () = bring_all_back(&client, &scope) => drop(leader.send_replace(true)),
+            _ = until_lost.wait_for(|held| !held) => continue,
+        }
+        let is_over = held.wait_for(|held| !held).await.is_err();
+        leader.send_replace(false);
+        if is_over {
+            return;
+        }
+    }
+    leader.send_replace(false);
+}
+
+async fn bring_all_back(client: &Client, scope: &Scope) {
+    loop {
+        match recreate_in_all_clusters(client, scope).await {
+            Ok(()) => return,
+            Err(Error::Refused(reason)) => {
+                tracing::warn!(reason, "objects whose definitions were deleted are not made again");
+                return;
+            }
+            Err(Error::NotFound) => sleep(MISSING).await,
+            Err(error) => {
+                tracing::warn!(%error, "it is not known yet whether objects are to be made again");
+                sleep(RECREATE_RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
+    let uids = Uids::read(client).await?;
+    // What brokers run in tells where clusters are: the operator sees Secrets in their namespaces alone. It comes from the cache of
+    // the API server, for elections wait for this.
+    let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
+    let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
+    for api in scope.apis::<StatefulSet>(client) {
+        for set in within(api.list_metadata(&ours)).await? {
+            let Some(cluster) = set.namespace().zip(cluster_label(&set)) else { continue };
+            let owners = set.owner_references().iter().map(|owner| owner.uid.clone());
+            clusters.entry(cluster).or_default().extend(owners);
+        }
+    }
+    let looks: Vec<_> = clusters
+        .iter()
+        .map(|(cluster, owners)| recreate_if_definitions_ended(client, cluster, owners, &uids))
+        .collect();
+    stream::iter(looks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
+}
+
+/// `owners`: the uids of those that own the cluster's StatefulSets.
+async fn recreate_if_definitions_ended(
+    client: &Client,
+    (namespace, cluster): &ObjectName,
+    owners: &BTreeSet<String>,
+    uids: &Uids,
+) -> Result<(), Error> {
+    let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    let first = match within(api.get_metadata(&secret_name(cluster, 0))).await {
+        Ok(first) => first,
+        Err(Error::NotFound) => return Ok(()),
+        Err(Error::Refused(reason)) => {
+            tracing::warn!(
+                namespace,
+                cluster,
+                reason,
+                "its objects are not made again if their definitions were deleted"
+            );
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    };
+    // Restored copies own nothing, and note the definitions of another time or place: the restore brings the objects itself.
+    let is_tied = first.uid().is_some_and(|uid| owners.contains(&uid));
+    match is_tied && noted(first.annotations()).is_some_and(|noted| noted.ended_by(uids).next().is_some()) {
+        true => bring_back(client, namespace, cluster, uids).await,
+        false => Ok(()),
+    }
+}
+
+/// Makes the objects of one cluster again that went with their definitions.
+async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids) -> Result<(), Error> {
+    let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    let secrets = within(api.list(&selector(cluster))).await?.items;
+    let first = secrets.iter().find_map(|secret| Some((secret.name_any(), noted(secret.annotations())?)));
+    let Some((first, before)) = first else { return Ok(()) };
+    if before.lacks_one_in(uids) {
+        return Err(Error::NotFound);
+    }
+    for plural in before.ended_by(uids) {
+        let prefix = format!("{plural}.");
+        let copies = secrets.iter().flat_map(|secret| {
+            let keys = secret.data.iter().flat_map(BTreeMap::keys).filter(|key| key.starts_with(&prefix));
+            keys.filter_map(|key| text(secret, key))
+        });
+        let copies: Vec<String> = copies.collect();
+        tracing::info!(namespace, cluster, resource = plural, count = copies.len(), "making objects again");
+        let made = stream::iter(copies).map(|copy| create_from_copy(client, namespace, copy));
+        made.buffer_unordered(CONCURRENT_RECREATIONS).try_collect::<()>().await?;
+    }
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": note(uids)? } }));
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    within(api.patch_metadata(&first, &parameters, &patch)).await?;
+    Ok(())
+}
+
+/// Makes one object, unless its user was quicker.
+async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
+    let object: DynamicObject = serde_json::from_str(&copy)?;
+    let (name, kind) =
+        (object.name_any(), object.types.as_ref().map_or("", |types| types.kind.as_str()).to_owned());
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, &kind));
+    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
+    let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+    match within(api.create(&parameters, &object)).await {
+        Err(Error::Conflict) if kind == "KafkaTopic" => {
+            give_id(client, namespace, &name, object.annotations().get(names::TOPIC_ID)).await?;
+        }
+        Ok(_) | Err(Error::Conflict) => {}
+        Err(Error::Terminating) => return Ok(()),
+        Err(Error::Refused(reason)) => {
+            tracing::warn!(namespace, kind, name, reason, "an object is not made again");
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    }
+    // Git may still hold requests that were carried out for the former object.
+    if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        within(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status })))).await?;
+    }
+    Ok(())
+}
+
+/// A KafkaTopic that its user has made again is the same topic, unless it names another id.
+async fn give_id(client: &Client, namespace: &str, name: &str, id: Option<&String>) -> Result<(), Error> {
+    let api: Api<KafkaTopic> = Api::namespaced(client.clone(), namespace);
+    let (Some(found), Some(id)) = (within(api.get_opt(name)).await?, id) else { return Ok(()) };
+    if found.topic_id() != found.own_id() || found.annotations().contains_key(names::TOPIC_ID) {
+        return Ok(());
+    }
+    let metadata =
+        json!({ "resourceVersion": found.resource_version(), "annotations": { names::TOPIC_ID: id } });
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    within(api.patch(name, &parameters, &Patch::Merge(json!({ "metadata": metadata })))).await?;
+    Ok(())
+}

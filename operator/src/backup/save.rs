@@ -1,0 +1,243 @@
+//! Writes copies.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::{Resource, ResourceExt as _};
+use milena_crds::{KafkaTopic, KafkaUser, names};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::owners::tie;
+use crate::api::{MANAGER, owner, within};
+use crate::context::Context;
+use crate::crds::Uids;
+use crate::error::Error;
+use crate::ownership::Owner;
+use crate::secrets::{rbac, text};
+use crate::state::Handle;
+use crate::state::backup_format::{key, of_topic, of_user};
+use crate::state::backup_ledger::Changes;
+
+/// What the Secrets are for: their label.
+const COMPONENT: &str = "copies";
+/// Annotation of the first Secret: the uids of the definitions that the copied objects had, as JSON.
+const DEFINITIONS: &str = "milena.dev/definitions";
+/// Objects of one page of a list.
+const PAGE: u32 = 500;
+
+/// The definitions that copied objects had.
+pub fn noted(annotations: &BTreeMap<String, String>) -> Option<Uids> {
+    serde_json::from_str(annotations.get(DEFINITIONS)?).ok()
+}
+
+/// The annotation that notes them.
+pub fn note(uids: &Uids) -> Result<BTreeMap<String, String>, Error> {
+    Ok([(DEFINITIONS.to_owned(), serde_json::to_string(uids)?)].into())
+}
+
+/// The Secret of that number.
+pub fn secret_name(cluster: &str, number: u32) -> String {
+    if number == 0 { format!("{cluster}-copies") } else { format!("{cluster}-copies-{number}") }
+}
+
+/// The number of a Secret of copies.
+pub fn number_of(cluster: &str, name: &str) -> Option<u32> {
+    let rest = name.strip_prefix(cluster)?.strip_prefix("-copies")?;
+    if rest.is_empty() { Some(0) } else { rest.strip_prefix('-')?.parse().ok() }
+}
+
+/// The labels by which the Secrets of one cluster are found.
+pub fn selector(cluster: &str) -> ListParams {
+    ListParams::default().labels(&format!("{}={cluster},{}={COMPONENT}", names::CLUSTER, names::COMPONENT))
+}
+
+/// Writes what has changed.
+pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
+    let owned_by =
+        |reference| Owner { namespace: handle.name.0.clone(), cluster: handle.name.1.clone(), reference };
+    let is_open = handle.state().copies.is_open();
+    let uid = handle.state().cluster.as_ref().and_then(|cluster| cluster.uid());
+    if let Some(uid) = uid.filter(|_| !is_open) {
+        rbac::obtain(context, &owned_by(owner(&handle.name.1, &uid))).await?;
+    }
+    let (first, noted) = first_secret(context, handle, &api).await?;
+    if !is_open {
+        rbac::extend_to(context, &owned_by(first.clone())).await?;
+        let opened = open(context, handle, &api).await;
+        opened.inspect_err(|_| handle.state().copies.close())?;
+    }
+    // Copies that own nothing are new, or were restored: definitions that they note may be those of another Kubernetes cluster.
+    let is_tied = handle.state().copies.owns_brokers(&first.uid);
+    if !is_tied || handle.state().copies.has_due() {
+        let now = Uids::read(&context.client).await?;
+        // What was found missing may have gone with its definition: no copy follows it.
+        if is_tied && noted.ended_by(&now).next().is_some() {
+            return Err(Error::Conflict);
+        }
+        if now != noted {
+            let patch = Patch::Merge(json!({ "metadata": { "annotations": note(&now)? } }));
+            within(api.patch_metadata(&first.name, &patching(), &patch)).await?;
+        }
+    }
+    let mut writes = handle.state().copies.take().into_iter();
+    while let Some((number, changes)) = writes.next() {
+        match write_one(context, handle, &api, number, &changes).await {
+            Ok(()) => handle.state().copies.wrote(number, changes),
+            Err(error) => {
+                let unwritten = changes.into_iter().chain(writes.flat_map(|(_, changes)| changes));
+                handle.state().copies.failed(unwritten.collect());
+                return Err(error);
+            }
+        }
+    }
+    tie(context, handle, &first).await
+}
+
+/// The first Secret as an owner, and the definitions that it notes. It is made if there is none.
+async fn first_secret(
+    context: &Context,
+    handle: &Handle,
+    api: &Api<Secret>,
+) -> Result<(OwnerReference, Uids), Error> {
+    let name = secret_name(&handle.name.1, 0);
+    let found = match within(api.get_metadata(&name)).await {
+        Ok(found) if found.metadata.deletion_timestamp.is_some() => {
+            handle.state().copies.close();
+            return Err(Error::Conflict);
+        }
+        Ok(found) => found.metadata,
+        Err(Error::NotFound) => {
+            let mut secret = empty(handle, 0);
+            secret.metadata.annotations = Some(note(&Uids::read(&context.client).await?)?);
+            context.may_write()?;
+            within(api.create(&parameters(), &secret)).await?.metadata
+        }
+        Err(error) => return Err(error),
+    };
+    let noted = found.annotations.as_ref().and_then(noted).unwrap_or_default();
+    let owner = OwnerReference {
+        api_version: Secret::api_version(&()).into_owned(),
+        kind: Secret::kind(&()).into_owned(),
+        uid: found.uid.unwrap_or_default(),
+        name,
+        controller: None,
+        block_owner_deletion: None,
+    };
+    Ok((owner, noted))
+}
+
+fn empty(handle: &Handle, number: u32) -> Secret {
+    let (namespace, cluster) = &handle.name;
+    // It has no owner: with the label of an instance, Argo CD would prune it.
+    let labels = [
+        (names::CLUSTER, cluster.as_str()),
+        (names::COMPONENT, COMPONENT),
+        (names::APP_NAME, "milena"),
+        (names::MANAGED_BY, MANAGER),
+    ];
+    let metadata = ObjectMeta {
+        name: Some(secret_name(cluster, number)),
+        namespace: Some(namespace.clone()),
+        labels: Some(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into()),
+        ..ObjectMeta::default()
+    };
+    Secret { metadata, ..Secret::default() }
+}
+
+fn parameters() -> PostParams {
+    PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() }
+}
+
+fn patching() -> PatchParams {
+    PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
+}
+
+async fn write_one(
+    context: &Context,
+    handle: &Handle,
+    api: &Api<Secret>,
+    number: u32,
+    changes: &Changes,
+) -> Result<(), Error> {
+    context.may_write()?;
+    let name = secret_name(&handle.name.1, number);
+    let bytes = |text: &String| ByteString(text.clone().into_bytes());
+    let data: BTreeMap<&String, Option<ByteString>> =
+        changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
+    let patch = Patch::Merge(json!({ "data": data }));
+    match within(api.patch_metadata(&name, &patching(), &patch)).await {
+        Err(Error::NotFound) if number > 0 => {
+            within(api.create(&parameters(), &empty(handle, number))).await?;
+            within(api.patch_metadata(&name, &patching(), &patch)).await?;
+        }
+        written => drop(written?),
+    }
+    Ok(())
+}
+
+/// Reads which copies are there, and notes every object that differs from its copy.
+async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(), Error> {
+    let mut there = Vec::new();
+    for secret in within(api.list(&selector(&handle.name.1))).await? {
+        let Some(number) = number_of(&handle.name.1, &secret.name_any()) else { continue };
+        let keys = secret.data.iter().flat_map(BTreeMap::keys);
+        there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
+    }
+    // From now on changes are noted; what was there before is looked at once.
+    handle.state().copies.open(there);
+    let mut listed = Changes::new();
+    let ours = |cluster: &str| cluster == handle.name.1;
+    for topic in all::<KafkaTopic>(context, handle).await?.into_iter().filter(|one| ours(one.cluster_name()))
+    {
+        listed.insert(key("kafkatopics", &topic.name_any()), Some(of_topic(&topic)));
+    }
+    for user in all::<KafkaUser>(context, handle).await?.into_iter().filter(|one| ours(one.cluster_name())) {
+        listed.insert(key("kafkausers", &user.name_any()), Some(of_user(&user)));
+    }
+    let mut state = handle.state();
+    if let Some(cluster) = state.cluster.clone() {
+        state.copy_cluster(&cluster);
+    }
+    state.copies.note_listed(listed, &key("kafkaclusters", &handle.name.1));
+    Ok(())
+}
+
+/// Every object of a kind in the cluster's namespace.
+async fn all<K>(context: &Context, handle: &Handle) -> Result<Vec<K>, Error>
+where
+    K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + DeserializeOwned
+        + std::fmt::Debug,
+{
+    let api: Api<K> = Api::namespaced(context.client.clone(), &handle.name.0);
+    let (mut found, mut page) = (Vec::new(), ListParams::default().limit(PAGE));
+    loop {
+        let some = within(api.list(&page)).await?;
+        page.continue_token = some.metadata.continue_.clone().filter(|token| !token.is_empty());
+        found.extend(some);
+        if page.continue_token.is_none() {
+            return Ok(found);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_found_by_their_names() {
+        for number in [0, 1, 12] {
+            assert_eq!(number_of("demo", &secret_name("demo", number)), Some(number));
+        }
+        for name in ["demo-copies-x", "demo-ca", "other-copies", "demo-copiesx"] {
+            assert_eq!(number_of("demo", name), None, "{name}");
+        }
+    }
+}

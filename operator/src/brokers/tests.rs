@@ -1,0 +1,485 @@
+//! Which brokers live, from Leases, pods and connections.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use milena_controller::Liveness;
+use milena_crds::KafkaPartitions;
+use milena_internal::operator_annotation;
+use serde_json::json;
+
+use super::{Brokers, Missing, Unproven, Untold};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
+    serde_json::from_value(json!({
+        "metadata": {
+            "name": format!("demo-{broker}"),
+            "annotations": {
+                "milena.dev/log-generation": "9f2c41d7-0",
+                "milena.dev/pod-ip": "127.0.0.1",
+                "milena.dev/version": "0.1.0",
+            },
+        },
+        "spec": {
+            "holderIdentity": "demo-0_1", "leaseDurationSeconds": 3, "leaseTransitions": epoch,
+            "acquireTime": "2026-01-01T00:00:10.500000Z",
+            "renewTime": format!("2026-01-01T00:01:{renewed:02}.000000Z"),
+        },
+    }))
+    .unwrap()
+}
+
+fn pod(broker: i32, state: serde_json::Value) -> Pod {
+    serde_json::from_value(json!({
+        "metadata": { "name": format!("demo-{broker}"), "labels": { "milena.dev/reachable": "true" } },
+        "status": { "containerStatuses": [{
+            "name": "broker", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": state,
+        }] },
+    }))
+    .unwrap()
+}
+
+fn terminated(at: &str) -> serde_json::Value {
+    json!({ "terminated": { "exitCode": 137, "finishedAt": at } })
+}
+
+fn liveness(brokers: &Brokers, broker: i32, now: Duration) -> Liveness {
+    brokers.judge(now).get(&broker).map_or(Liveness::Dead, |broker| broker.liveness)
+}
+
+/// One broker that renews.
+fn running() -> Brokers {
+    let mut brokers = Brokers::default();
+    assert!(brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO));
+    assert_eq!(liveness(&brokers, 0, Duration::ZERO), Liveness::Alive);
+    brokers
+}
+
+#[test]
+fn renewals_are_no_news() {
+    let mut brokers = running();
+    for second in 1..10 {
+        assert!(!brokers.apply_lease("demo", &lease(0, 1, second), true, SECOND * second));
+    }
+    assert!(brokers.apply_lease("demo", &lease(0, 2, 10), true, SECOND * 10), "a new life is");
+    let mut draining = lease(0, 2, 11);
+    draining
+        .metadata
+        .annotations
+        .as_mut()
+        .unwrap()
+        .insert("milena.dev/draining".to_owned(), "true".to_owned());
+    assert!(brokers.apply_lease("demo", &draining, true, SECOND * 11));
+    assert!(brokers.judge(SECOND * 11)[&0].draining);
+}
+
+#[test]
+fn what_a_list_shows_may_be_old() {
+    let mut brokers = Brokers::default();
+    brokers.apply_lease("demo", &lease(0, 1, 0), false, Duration::ZERO);
+    assert_eq!(liveness(&brokers, 0, Duration::ZERO), Liveness::Unknown);
+    assert!(brokers.apply_lease("demo", &lease(0, 1, 1), true, SECOND), "it is renewed: that is news");
+    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Alive);
+}
+
+#[test]
+fn a_lease_that_is_not_renewed_expires() {
+    let brokers = running();
+    assert_eq!(brokers.next_expiry(Duration::ZERO), Some(SECOND * 3));
+    assert_eq!(liveness(&brokers, 0, SECOND * 2), Liveness::Alive);
+    assert_eq!(liveness(&brokers, 0, SECOND * 3), Liveness::Dead);
+    assert_eq!(brokers.expired(SECOND * 3).keys().collect::<Vec<_>>(), [&0]);
+}
+
+#[test]
+fn a_lease_given_back_is_dead_at_once() {
+    let mut brokers = running();
+    let mut released = lease(0, 1, 1);
+    released.spec.as_mut().unwrap().holder_identity = None;
+    assert!(brokers.apply_lease("demo", &released, true, SECOND));
+    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead);
+}
+
+#[test]
+fn a_lease_that_another_hand_gives_back_or_deletes_decides_nothing() {
+    let mut given_back = lease(0, 1, 1);
+    given_back.spec.as_mut().unwrap().holder_identity = None;
+    let mut short = lease(0, 1, 1);
+    short.spec.as_mut().unwrap().lease_duration_seconds = Some(0);
+    let mut brokers = running();
+    brokers.apply_lease("demo", &short, true, SECOND);
+    assert_eq!(liveness(&brokers, 0, SECOND * 3), Liveness::Alive);
+    let changes: [&dyn Fn(&mut Brokers) -> bool; 2] =
+        [&|brokers| brokers.apply_lease("demo", &given_back, true, SECOND), &|brokers| {
+            brokers.remove_lease("demo", "demo-0")
+        }];
+    for change in changes {
+        let mut brokers = running();
+        let connection = brokers.connected().hold(0);
+        assert!(change(&mut brokers));
+        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Unknown, "its process is there");
+        assert!(brokers.next_expiry(SECOND).is_some());
+        drop(connection);
+        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "it has hung up");
+        // Nobody puts the Lease right.
+        let _connection = brokers.connected().hold(0);
+        assert_eq!(liveness(&brokers, 0, SECOND * 4), Liveness::Dead);
+    }
+}
+
+#[test]
+fn many_that_expire_together_are_not_believed() {
+    let mut brokers = running();
+    brokers.apply_lease("demo", &lease(1, 1, 0), true, Duration::ZERO);
+    let late = SECOND * 3;
+    assert!(brokers.is_suspicious(late));
+    assert_eq!(brokers.expired(late).len(), 2);
+    assert_eq!(liveness(&brokers, 0, late), Liveness::Unknown);
+    brokers.apply_answer(0, late);
+    brokers.apply_end(1, 1, late);
+    assert_eq!((liveness(&brokers, 0, late), liveness(&brokers, 1, late)), (Liveness::Alive, Liveness::Dead));
+}
+
+#[test]
+fn a_container_that_ended_took_its_process_with_it() {
+    for (finished, dead) in [("2026-01-01T00:00:12Z", true), ("2026-01-01T00:00:10Z", false)] {
+        let mut brokers = running();
+        assert_eq!(brokers.apply_pod("demo", &pod(0, terminated(finished)), SECOND), dead, "{finished}");
+        assert_eq!(liveness(&brokers, 0, SECOND) == Liveness::Dead, dead);
+        // The next life has nothing to do with it.
+        brokers.apply_lease("demo", &lease(0, 2, 2), true, SECOND);
+        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Alive);
+    }
+    let mut brokers = running();
+    assert!(!brokers.apply_pod("demo", &pod(0, json!({ "running": {} })), SECOND));
+    assert!(!brokers.apply_pod("demo", &pod(7, terminated("2026-01-01T00:00:12Z")), SECOND), "a stranger");
+    assert!(brokers.remove_pod("demo", "demo-0", SECOND));
+}
+
+#[test]
+fn services_lead_to_pods_that_stay() {
+    let mut brokers = running();
+    let (stays, mut goes) = (pod(0, json!({ "running": {} })), pod(0, json!({ "running": {} })));
+    assert!(!brokers.apply_pod("demo", &stays, SECOND));
+    goes.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
+    assert!(brokers.apply_pod("demo", &goes, SECOND), "its label is to go");
+    goes.metadata.labels = None;
+    assert!(!brokers.apply_pod("demo", &goes, SECOND), "it has gone");
+    goes.metadata.deletion_timestamp = None;
+    assert!(brokers.apply_pod("demo", &goes, SECOND), "a pod of an older operator gets it");
+}
+
+#[test]
+fn leases_that_make_no_sense_are_left_out() {
+    let mut brokers = Brokers::default();
+    let mut wrong = lease(0, 1, 0);
+    wrong.metadata.annotations = None;
+    assert!(!brokers.apply_lease("demo", &wrong, true, Duration::ZERO));
+    let mut other = lease(0, 1, 0);
+    other.metadata.name = Some("demo-x".to_owned());
+    assert!(!brokers.apply_lease("demo", &other, true, Duration::ZERO));
+    assert!(brokers.judge(Duration::ZERO).is_empty());
+}
+
+#[test]
+fn the_version_is_told_when_it_is_one() {
+    let mut brokers = running();
+    assert_eq!(brokers.version(&[0].into()).as_deref(), Some("0.1.0"));
+    assert_eq!(brokers.version(&[0, 1].into()), None, "one is missing");
+    let mut newer = lease(1, 1, 0);
+    newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/version".to_owned(), "0.2.0".to_owned());
+    brokers.apply_lease("demo", &newer, true, Duration::ZERO);
+    assert_eq!(brokers.version(&[0, 1].into()), None, "they differ");
+    assert_eq!(brokers.version(&[].into()), None);
+}
+
+#[test]
+fn a_lease_that_names_partitions_is_news_and_is_believed() {
+    let mut brokers = running();
+    let mut troubled = lease(0, 1, 1);
+    let text = "67e55044-10b1-426f-9247-bb680e5fe0c8/3,4";
+    troubled
+        .metadata
+        .annotations
+        .get_or_insert_default()
+        .insert("milena.dev/offline-partitions".into(), text.into());
+    assert!(brokers.apply_lease("demo", &troubled, true, SECOND), "no renewal alone");
+    let offline = brokers.judge(SECOND)[&0].offline.clone();
+    assert_eq!(offline.to_string(), text);
+    assert_eq!(brokers.troubled().into_iter().collect::<Vec<_>>(), [(0, offline)]);
+    assert!(brokers.apply_lease("demo", &lease(0, 1, 2), true, 2 * SECOND));
+    assert!(brokers.troubled().is_empty(), "mended");
+}
+
+#[test]
+fn a_dead_broker_is_marked_once_and_again_in_another_life() {
+    let mut brokers = running();
+    assert!(brokers.unmarked(SECOND).is_empty());
+    brokers.apply_end(0, 1, SECOND);
+    let told: Vec<_> = brokers.unmarked(SECOND).into_iter().map(|one| (one.broker, one.epoch)).collect();
+    assert_eq!(told, [(0, 1)]);
+    let mut noted = lease(0, 1, 0);
+    noted.metadata.annotations.get_or_insert_default().insert("milena.dev/believed-dead".into(), "1".into());
+    brokers.apply_lease("demo", &noted, true, SECOND);
+    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "a note is no renewal");
+    assert!(brokers.unmarked(SECOND).is_empty());
+    // The next life has the note of the last one for a moment.
+    let mut next = lease(0, 2, 1);
+    next.metadata.annotations.clone_from(&noted.metadata.annotations);
+    brokers.apply_lease("demo", &next, true, SECOND);
+    assert!(brokers.unmarked(SECOND).is_empty());
+    assert_eq!(brokers.unmarked(SECOND * 4)[0].epoch, 2);
+}
+
+#[test]
+fn a_broker_that_left_in_order_is_not_marked() {
+    let mut brokers = running();
+    let mut released = lease(0, 1, 1);
+    released.spec.as_mut().unwrap().holder_identity = None;
+    brokers.apply_lease("demo", &released, true, SECOND);
+    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead);
+    assert!(brokers.unmarked(SECOND).is_empty(), "the Lease says so itself");
+}
+
+#[test]
+fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
+    let mut brokers = Brokers::default();
+    let mut placed = pod(0, json!({ "running": {} }));
+    placed.spec.get_or_insert_default().node_name = Some("north-1".to_owned());
+    assert!(brokers.apply_pod("demo", &placed, Duration::ZERO), "its zone is to be read");
+    assert!(!brokers.apply_pod("demo", &placed, Duration::ZERO));
+    brokers.apply_zone("north-1".to_owned(), Some("north".to_owned()));
+    brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO);
+    assert_eq!(brokers.judge(Duration::ZERO)[&0].rack.as_deref(), Some("north"));
+    assert_eq!(brokers.unzoned().len(), 1, "others are to know");
+
+    let noted = |name: &str, zone: &str| {
+        let mut lease = lease(0, 1, 1);
+        lease.metadata.annotations.as_mut().unwrap().insert(name.to_owned(), zone.to_owned());
+        lease
+    };
+    brokers.apply_lease("demo", &noted("milena.dev/zone", "south"), true, SECOND);
+    assert_eq!(brokers.unzoned().len(), 1, "it ran elsewhere before");
+    assert_eq!(brokers.judge(SECOND)[&0].rack.as_deref(), Some("north"));
+    brokers.apply_lease("demo", &noted("milena.dev/zone", "north"), true, SECOND);
+    assert_eq!(brokers.unzoned(), vec![]);
+    brokers.apply_lease("demo", &noted("milena.dev/rack", "east"), true, SECOND);
+    assert_eq!(brokers.unzoned(), vec![], "it knows better");
+    assert_eq!(brokers.judge(SECOND)[&0].rack.as_deref(), Some("east"));
+}
+
+#[test]
+fn what_moves_lack_is_summed_up_and_is_no_news() {
+    let mut brokers = running();
+    brokers.apply_lease("demo", &lease(1, 1, 0), true, Duration::ZERO);
+    for (broker, bytes) in [(0, "700"), (1, "300"), (1, "200")] {
+        let mut lease = lease(broker, 1, 1);
+        lease
+            .metadata
+            .annotations
+            .as_mut()
+            .unwrap()
+            .insert("milena.dev/bytes-to-send".to_owned(), bytes.to_owned());
+        assert!(!brokers.apply_lease("demo", &lease, true, SECOND));
+    }
+    assert_eq!(brokers.bytes_to_send(), 900);
+    brokers.apply_lease("demo", &lease(0, 1, 2), true, SECOND);
+    brokers.remove_lease("demo", "demo-1");
+    assert_eq!(brokers.bytes_to_send(), 0);
+}
+
+#[test]
+fn a_broker_is_in_the_zone_of_the_node_that_it_runs_on_now() {
+    let mut brokers = running();
+    let on = |node: Option<&str>| {
+        let mut pod = pod(0, json!({ "running": {} }));
+        pod.spec.get_or_insert_default().node_name = node.map(str::to_owned);
+        pod
+    };
+    let rack = |brokers: &Brokers| brokers.judge(Duration::ZERO)[&0].rack.clone();
+    assert!(!brokers.apply_pod("demo", &on(None), Duration::ZERO), "not placed yet");
+    assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
+    assert!(!brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
+    assert_eq!((rack(&brokers), brokers.unread_nodes()), (None, vec!["a".to_owned()]));
+    brokers.apply_zone("a".to_owned(), Some("north".to_owned()));
+    assert_eq!((rack(&brokers).as_deref(), brokers.unread_nodes()), (Some("north"), vec![]));
+    assert!(brokers.apply_pod("demo", &on(Some("b")), Duration::ZERO), "elsewhere");
+    assert_eq!(rack(&brokers), None);
+    brokers.apply_zone("b".to_owned(), None);
+    assert_eq!(
+        (rack(&brokers), brokers.unread_nodes()),
+        (None, vec![]),
+        "a node in no zone is not asked again"
+    );
+    brokers.remove_pod("demo", "demo-0", Duration::ZERO);
+    assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
+    assert_eq!(rack(&brokers).as_deref(), Some("north"));
+}
+
+#[test]
+fn a_broker_is_told_the_operators_key_once_in_each_life() {
+    let (mine, other) = ("5c".repeat(32).parse().unwrap(), "a0".repeat(32).parse().unwrap());
+    let mut brokers = running();
+    let untold = |broker, epoch| vec![Untold { broker, epoch }];
+    assert_eq!(brokers.untold(mine), untold(0, 1));
+    let told = |epoch: i32, key, life: i32| {
+        let mut lease = lease(0, epoch, 1);
+        let note = operator_annotation(key, life);
+        lease.metadata.annotations.as_mut().unwrap().insert("milena.dev/operator-key".to_owned(), note);
+        lease
+    };
+    brokers.apply_lease("demo", &told(1, other, 1), true, SECOND);
+    assert_eq!(brokers.untold(mine), untold(0, 1), "another operator worked before");
+    assert!(brokers.apply_lease("demo", &told(1, mine, 1), true, SECOND));
+    assert_eq!(brokers.untold(mine), []);
+    brokers.apply_lease("demo", &told(2, mine, 1), true, SECOND);
+    assert_eq!(brokers.untold(mine), untold(0, 2), "it has started anew");
+    let mut released = lease(0, 2, 2);
+    released.spec.as_mut().unwrap().holder_identity = None;
+    brokers.apply_lease("demo", &released, true, SECOND);
+    assert_eq!(brokers.untold(mine), [], "there is nobody to tell");
+}
+
+#[test]
+fn a_broker_without_a_key_is_reached_at_the_clients_port() {
+    let mut brokers = running();
+    let address = |brokers: &Brokers| brokers.processes()[&0].address().unwrap().to_string();
+    assert_eq!(address(&brokers), "127.0.0.1:9092");
+    let mut newer = lease(0, 2, 1);
+    let note = format!("epoch=2 port=9091 key={}", "5c".repeat(32));
+    newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), note);
+    brokers.apply_lease("demo", &newer, true, SECOND);
+    assert_eq!(address(&brokers), "127.0.0.1:9091");
+    // One of the first release takes over, and leaves what it does not know.
+    newer.spec.as_mut().unwrap().lease_transitions = Some(3);
+    brokers.apply_lease("demo", &newer, true, SECOND);
+    assert_eq!(address(&brokers), "127.0.0.1:9092");
+}
+
+#[test]
+fn a_late_answer_brings_back_neither_a_former_life_nor_a_deleted_lease() {
+    let at = |epoch, version: &str| {
+        let mut lease = lease(0, epoch, 1);
+        lease.metadata.resource_version = Some(version.to_owned());
+        lease
+    };
+    let (mut brokers, now) = (Brokers::default(), crate::clock::Clock::start().now());
+    let epochs =
+        |brokers: &Brokers| brokers.processes().into_values().map(|one| one.epoch).collect::<Vec<_>>();
+    brokers.apply_lease("demo", &at(2, "10"), true, now);
+    brokers.take_lease_answer("demo", &at(1, "9"), now);
+    assert_eq!(epochs(&brokers), [2]);
+    brokers.take_lease_answer("demo", &at(3, "11"), now);
+    assert_eq!(epochs(&brokers), [3]);
+    brokers.remove_lease("demo", "demo-0");
+    brokers.take_lease_answer("demo", &at(3, "11"), now);
+    assert!(epochs(&brokers).is_empty());
+}
+
+/// The object that names these members.
+fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
+    let annotations: BTreeMap<_, _> = annotations.iter().copied().collect();
+    let metadata = json!({ "name": "demo-members", "annotations": annotations });
+    serde_json::from_value(json!({
+        "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaPartitions", "metadata": metadata, "spec": { "cluster": "demo" },
+    }))
+    .unwrap()
+}
+
+fn runs_at(address: &str) -> Pod {
+    let mut pod = pod(0, json!({ "running": {} }));
+    pod.spec.get_or_insert_default().service_account_name = Some("demo-broker".to_owned());
+    pod.status.get_or_insert_default().pod_ip = Some(address.to_owned());
+    pod
+}
+
+#[test]
+fn a_lease_does_not_say_where_a_known_broker_is_nor_its_key() {
+    let (own, strangers) = ("5c".repeat(32), "a0".repeat(32));
+    let mut brokers = running();
+    let mut forged = lease(0, 1, 1);
+    let endpoint = format!("epoch=1 port=9099 key={strangers}");
+    forged.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), endpoint);
+    brokers.apply_lease("demo", &forged, true, SECOND);
+    let process = |brokers: &Brokers| {
+        let process = &brokers.processes()[&0];
+        (
+            process.address().map(|address| address.to_string()),
+            process.internal.map(|endpoint| endpoint.key.to_string()),
+        )
+    };
+    assert_eq!(
+        process(&brokers),
+        (Some("127.0.0.1:9099".to_owned()), Some(strangers)),
+        "an upgrade has just begun"
+    );
+    brokers.set_members_known(true);
+    assert_eq!(process(&brokers), (None, None), "only its Lease knows it");
+    let registration = format!("epoch=1 address=10.0.0.5 port=9091 key={own}");
+    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", &registration)])));
+    assert_eq!(process(&brokers), (Some("10.0.0.5:9091".to_owned()), Some(own)));
+    // One of the first release.
+    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
+    assert_eq!(process(&brokers), (Some("10.0.0.5:9092".to_owned()), None));
+}
+
+#[test]
+fn restored_objects_do_not_lead_to_the_brokers_that_they_were_copied_from() {
+    let in_clone = |endpoint: &str, epoch| {
+        let mut lease = lease(0, epoch, 1);
+        lease.metadata.namespace = Some("clone".to_owned());
+        lease.metadata.annotations.as_mut().unwrap().insert("milena.dev/endpoint".into(), endpoint.into());
+        lease
+    };
+    let mut brokers = Brokers::default();
+    brokers.set_members_known(true);
+    brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
+    brokers.apply_lease("demo", &in_clone("demo-broker-0.first.svc:9092", 1), true, SECOND);
+    assert!(brokers.processes().is_empty());
+    brokers.apply_lease("demo", &in_clone("demo-broker-0.clone.svc:9092", 2), true, SECOND);
+    assert_eq!(brokers.processes()[&0].address(), None);
+}
+
+#[test]
+fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
+    let (mine, key, next) = ("5c".repeat(32), "a0".repeat(32), "b1".repeat(32));
+    let operator = mine.parse().unwrap();
+    let said = |epoch: i32, key: Option<&str>| {
+        let mut lease = lease(0, epoch, 1);
+        let endpoint = key.map(|key| format!("epoch={epoch} port=9091 key={key}"));
+        let annotations = lease.metadata.annotations.as_mut().unwrap();
+        annotations.extend(endpoint.map(|endpoint| ("milena.dev/internal-endpoint".to_owned(), endpoint)));
+        lease
+    };
+    let mut brokers = Brokers::default();
+    brokers.apply_lease("demo", &said(1, Some(&key)), true, SECOND);
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, [], "no pod runs");
+    assert!(brokers.apply_pod("demo", &runs_at("10.0.0.5"), SECOND), "its address is news");
+    let unproven =
+        |epoch, port| vec![Unproven { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
+    let missing = brokers.missing(operator, &[0].into());
+    assert!(missing.operator && missing.unproven == unproven(1, Some(9091)) && !brokers.has_all_members());
+
+    let known = format!("epoch=1 address=10.0.0.5 port=9091 key={key}");
+    brokers.apply_members(Some(&members(&[("milena.dev/operator", &mine), ("milena.dev/broker-0", &known)])));
+    assert_eq!(brokers.missing(operator, &[0].into()), Missing::default());
+    assert!(brokers.has_all_members());
+    brokers.apply_lease("demo", &said(2, Some(&next)), true, SECOND);
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(2, Some(9091)), "another process");
+    brokers.apply_lease("demo", &said(3, None), true, SECOND);
+    assert_eq!(brokers.missing(operator, &[0].into()).unproven, unproven(3, None), "of the first release");
+    brokers.remove_pod("demo", "demo-0", SECOND);
+    assert!(brokers.missing(operator, &[].into()).departed.is_empty(), "its Lease is still held");
+    brokers.remove_lease("demo", "demo-0");
+    assert_eq!(
+        (brokers.missing(operator, &[0].into()).departed, brokers.missing(operator, &[].into()).departed),
+        (vec![], vec![0])
+    );
+}

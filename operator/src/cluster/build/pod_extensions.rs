@@ -1,0 +1,86 @@
+//! What people add to the brokers' pods in Kubernetes' own form. The API server checks that form.
+
+use milena_crds::cluster::{PodOptions, PodPart};
+use serde_json::{Value, json};
+
+use super::pod::{CONFIG, is_log_volume};
+use crate::brokers::CONTAINER;
+
+/// Variables by which a broker finds its place and its data; the operator's others may be replaced.
+const RESERVED_VARIABLES: [&str; 8] = [
+    "MILENA_CLUSTER",
+    "MILENA_NAMESPACE",
+    "MILENA_POD_NAME",
+    "MILENA_POD_IP",
+    "MILENA_DATA_DIR",
+    "MILENA_CONFIG_FILE",
+    "MILENA_LISTEN",
+    "MILENA_HTTP_LISTEN",
+];
+
+/// Checks that nothing takes a name that the operator relies on.
+///
+/// # Errors
+/// The field and the name.
+pub fn check_additions(options: &PodOptions) -> Result<(), String> {
+    type IsTaken = fn(&str) -> bool;
+    let lists: [(&str, &[PodPart], IsTaken); 4] = [
+        ("env", &options.env, |name| RESERVED_VARIABLES.contains(&name)),
+        ("volumes", &options.volumes, |name| name == CONFIG || is_log_volume(name)),
+        ("sidecars", &options.sidecars, |name| name == CONTAINER),
+        ("initContainers", &options.init_containers, |name| name == CONTAINER),
+    ];
+    for (field, parts, is_taken) in lists {
+        for part in parts {
+            match name_of(&part.0) {
+                None => return Err(format!("{field}: each entry needs a name")),
+                Some(name) if is_taken(name) => {
+                    return Err(format!("{field}: the operator needs the name {name} itself; use another"));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds to a pod template as the operator writes it.
+pub fn add(template: &mut Value, options: &PodOptions) {
+    const BROKER: &str = "/spec/containers/0";
+    if let Some(Value::Array(own)) = template.pointer_mut("/spec/containers/0/env") {
+        own.retain(|one| options.env.iter().all(|given| name_of(&given.0) != name_of(one)));
+    }
+    for (parent, field, parts) in [
+        (BROKER, "env", &options.env),
+        (BROKER, "volumeMounts", &options.volume_mounts),
+        ("/spec", "volumes", &options.volumes),
+        ("/spec", "containers", &options.sidecars),
+        ("/spec", "initContainers", &options.init_containers),
+    ] {
+        if let Some(parent) =
+            template.pointer_mut(parent).and_then(Value::as_object_mut).filter(|_| !parts.is_empty())
+            && let Value::Array(list) = parent.entry(field).or_insert_with(|| json!([]))
+        {
+            list.extend(parts.iter().map(|part| part.0.clone()));
+        }
+    }
+    for (place, given) in [
+        ("/spec/securityContext", &options.security_context),
+        ("/spec/containers/0/securityContext", &options.container_security_context),
+    ] {
+        if let (Some(Value::Object(own)), Some(PodPart(Value::Object(given)))) =
+            (template.pointer_mut(place), given)
+        {
+            own.extend(given.clone());
+        }
+    }
+}
+
+/// Whether the pod's user and groups are left to the platform, by `securityContext: {}`.
+pub fn leaves_user_open(options: &PodOptions) -> bool {
+    options.security_context.as_ref().is_some_and(|given| given.0 == json!({}))
+}
+
+fn name_of(part: &Value) -> Option<&str> {
+    part.get("name")?.as_str()
+}

@@ -1,0 +1,93 @@
+//! Where the brokers' pods are: what is behind the ports of a Service for clients from outside.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::{Api, ResourceExt as _};
+use milena_crds::names;
+
+use super::addresses;
+use crate::api::within;
+use crate::cluster::stateful_sets;
+use crate::cluster::validate::Resolved;
+use crate::context::Context;
+use crate::error::Error;
+
+/// How long the address of a node is believed.
+const FRESH: Duration = Duration::from_secs(600);
+
+/// A broker's pod that clients may be led to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// Broker id.
+    pub broker: i32,
+    /// The pod's name.
+    pub pod: String,
+    /// Its uid.
+    pub uid: Option<String>,
+    /// Its addresses, one of each family.
+    pub addresses: Vec<IpAddr>,
+    /// Name of its node.
+    pub node: String,
+    /// Whether the broker serves.
+    pub is_ready: bool,
+}
+
+/// Where the brokers are now: past every cache, for clients are led there.
+pub async fn find(context: &Context, cluster: &Resolved) -> Result<Vec<Place>, Error> {
+    let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
+    let mut places: Vec<Place> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
+    places.sort_by_key(|place| place.broker);
+    Ok(places)
+}
+
+/// One that is to go is none any more: a client that came now would not be answered.
+fn read(cluster: &str, pod: &Pod) -> Option<Place> {
+    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    if pod.metadata.deletion_timestamp.is_some()
+        || matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"))
+    {
+        return None;
+    }
+    let mut addresses = vec![status.pod_ip.as_ref()?.parse().ok()?];
+    addresses.extend(status.pod_ips.iter().flatten().skip(1).filter_map(|one| one.ip.parse::<IpAddr>().ok()));
+    Some(Place {
+        broker: names::broker_of_pod(cluster, &pod.name_any())?,
+        pod: pod.name_any(),
+        uid: pod.uid(),
+        addresses,
+        node: spec.node_name.clone()?,
+        is_ready: stateful_sets::is_ready(pod),
+    })
+}
+
+/// Addresses of nodes, asked for now and then.
+#[derive(Default)]
+pub struct Nodes(BTreeMap<String, (Instant, Option<String>)>);
+
+impl Nodes {
+    /// For each broker the address of its node, where that is known.
+    pub async fn hosts(&mut self, context: &Context, places: &[Place]) -> BTreeMap<i32, String> {
+        let api: Api<Node> = Api::all(context.client.clone());
+        self.0.retain(|name, (read, _)| {
+            read.elapsed() < FRESH && places.iter().any(|place| place.node == *name)
+        });
+        for place in places {
+            if self.0.contains_key(&place.node) {
+                continue;
+            }
+            match within(api.get(&place.node)).await {
+                Ok(node) => {
+                    self.0.insert(place.node.clone(), (Instant::now(), addresses::of_node(&node)));
+                }
+                Err(error) => {
+                    tracing::warn!(node = place.node, %error, "the address of a node cannot be read");
+                }
+            }
+        }
+        let host = |place: &Place| Some((place.broker, self.0.get(&place.node)?.1.clone()?));
+        places.iter().filter_map(host).collect()
+    }
+}

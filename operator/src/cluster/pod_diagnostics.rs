@@ -1,0 +1,88 @@
+//! Why a broker has no pod that runs, in the words of Kubernetes: quotas, admission, the scheduler, volumes, images.
+
+use k8s_openapi::api::core::v1::{Event, Pod};
+use kube::ResourceExt as _;
+use kube::api::{Api, ListParams};
+
+use super::stateful_sets;
+use super::validate::Resolved;
+use crate::api::within;
+use crate::context::Context;
+use crate::error::Error;
+
+/// What keeps a broker from running.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The API server does not take its pod.
+    pub is_refusal: bool,
+    /// Which pod, and why.
+    pub message: String,
+}
+
+/// The obstacle of the first broker that has one which Kubernetes tells of; `pods` are those that there are.
+pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Option<Obstacle>, Error> {
+    let pod_of = |name: &str| pods.iter().find(|pod| pod.name_any() == name);
+    // One request for all of them: a StatefulSet stops at the first pod that is refused.
+    if let Some(name) = cluster.pools.pods.values().find(|name| pod_of(name).is_none()) {
+        let set = name.rsplit_once('-').map_or("", |(set, _)| set);
+        if let Some(why) =
+            last_warning(context, cluster, &format!("involvedObject.name={set},reason=FailedCreate")).await?
+        {
+            return Ok(Some(Obstacle { is_refusal: true, message: format!("{name} cannot be made: {why}") }));
+        }
+    }
+    let mut waiting = cluster.pools.pods.values().filter_map(|name| pod_of(name));
+    let Some(pod) = waiting.find(|pod| is_pending(pod) || why_not_running(pod).is_some()) else {
+        return Ok(None);
+    };
+    let name = pod.name_any();
+    let mut why = why_not_running(pod);
+    if why.as_ref().is_none_or(|why| why.contains("unbound")) {
+        let about = match is_scheduled(pod) {
+            true => format!("involvedObject.uid={}", pod.uid().unwrap_or_default()),
+            false => format!("involvedObject.name=data-{name}"),
+        };
+        why = last_warning(context, cluster, &about).await?.or(why);
+    }
+    Ok(why.map(|why| Obstacle { is_refusal: false, message: format!("{name} does not run: {why}") }))
+}
+
+fn is_pending(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
+}
+
+fn is_scheduled(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
+}
+
+/// What the pod's own status says.
+fn why_not_running(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref().filter(|_| !stateful_sets::is_ready(pod))?;
+    let unscheduled =
+        status.conditions.iter().flatten().find(|one| one.type_ == "PodScheduled" && one.status == "False");
+    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    unscheduled.and_then(|one| one.message.clone()).or_else(|| {
+        containers.find_map(|container| {
+            let waiting = container.state.as_ref()?.waiting.as_ref()?;
+            let ended =
+                container.last_state.as_ref().and_then(|last| last.terminated.as_ref()?.reason.as_deref());
+            let ended = ended.map(|reason| format!(", after {reason}")).unwrap_or_default();
+            Some(format!("{}{ended}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?))
+        })
+    })
+}
+
+/// The message of the newest Warning with these fields; none where the operator may not read Events.
+async fn last_warning(context: &Context, cluster: &Resolved, fields: &str) -> Result<Option<String>, Error> {
+    let api: Api<Event> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let events =
+        match within(api.list(&ListParams::default().fields(&format!("type=Warning,{fields}")))).await {
+            Ok(events) => events.items,
+            Err(Error::Refused(_)) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+    let when = |event: &Event| {
+        event.last_timestamp.as_ref().or(event.metadata.creation_timestamp.as_ref()).map(|time| time.0)
+    };
+    Ok(events.into_iter().max_by_key(when).and_then(|event| event.message))
+}

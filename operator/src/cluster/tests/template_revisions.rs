@@ -1,0 +1,142 @@
+//! A new operator restarts no broker. `operator/tests/releases` has what the operator of each release has made of one KafkaCluster,
+//! as the API server keeps it.
+
+use super::*;
+use crate::cluster::diff::contains;
+use crate::cluster::rollout_record::Record;
+use crate::cluster::template_revisions::choose;
+
+const RELEASES: [(&str, &str); 3] = [
+    ("0.1.0-a8ec6f4", include_str!("../../../tests/releases/0.1.0-a8ec6f4.json")),
+    ("0.1.0-90a49e8", include_str!("../../../tests/releases/0.1.0-90a49e8.json")),
+    ("0.2.0", include_str!("../../../tests/releases/0.2.0.json")),
+];
+
+/// A cluster's spec, and the two objects that say how its pods are made.
+#[derive(Clone, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Made {
+    spec: Value,
+    config_map: DynamicObject,
+    stateful_set: DynamicObject,
+}
+
+impl Made {
+    fn by(release: &str) -> Self {
+        serde_json::from_str(release).unwrap()
+    }
+
+    /// What this operator applies over them, after a change of the cluster.
+    fn after(&self, change: impl FnOnce(&mut Resolved)) -> Self {
+        let sets = live([self.stateful_set.clone()]);
+        let mut cluster =
+            validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
+        // An installation may have had them all along, for the operator's own pod.
+        cluster.defaults.pull_secrets = vec!["registry".to_owned()];
+        let before = Record::read(&cluster, Some(&self.config_map), &sets).unwrap();
+        cluster.record.images = before.images.clone();
+        change(&mut cluster);
+        choose(&mut cluster, &before, &sets).unwrap();
+        let all = build(&cluster, Evictable::Any, None).unwrap();
+        let spec = serde_json::to_value(&cluster.spec).unwrap();
+        Self {
+            spec,
+            config_map: find(&all, "ConfigMap", "demo"),
+            stateful_set: find(&all, "StatefulSet", "demo"),
+        }
+    }
+
+    fn template(&self) -> &Value {
+        &self.stateful_set.data["spec"]["template"]
+    }
+
+    fn is_newest(&self) -> bool {
+        self.template()["spec"]["containers"][0]["resources"]["requests"]["memory"] == "128Mi"
+    }
+}
+
+/// Takes out what the API server fills in.
+fn without_defaults(value: &mut Value) {
+    const DEFAULTS: [&str; 10] = [
+        "creationTimestamp",
+        "defaultMode",
+        "dnsPolicy",
+        "restartPolicy",
+        "schedulerName",
+        "scheme",
+        "serviceAccount",
+        "successThreshold",
+        "terminationMessagePath",
+        "terminationMessagePolicy",
+    ];
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|name, value| !DEFAULTS.contains(&name.as_str()) && *value != json!({}));
+            fields.values_mut().for_each(without_defaults);
+        }
+        Value::Array(all) => all.iter_mut().for_each(without_defaults),
+        _ => {}
+    }
+}
+
+#[test]
+fn the_template_of_each_release_stays_as_it_is() {
+    for (name, release) in RELEASES {
+        let released = Made::by(release);
+        let mut template = released.template().clone();
+        without_defaults(&mut template);
+        let once = released.after(|_| ());
+        assert_eq!(*once.template(), template, "{name}");
+        assert_eq!(*once.after(|_| ()).template(), template, "{name}, by its record");
+        let running =
+            once.after(|cluster| drop(cluster.spec.config.insert("log.retention.ms".to_owned(), "1".into())));
+        assert_eq!(*running.template(), template, "{name}, with a setting that brokers take while they run");
+    }
+}
+
+#[test]
+fn new_pods_are_those_of_the_last_release_or_of_a_new_edition() {
+    let last = Made::by(RELEASES[RELEASES.len() - 1].1);
+    let mut cluster = resolved(last.spec.clone());
+    cluster.defaults.pull_secrets = vec!["registry".to_owned()];
+    let new = find(&build(&cluster, Evictable::Any, None).unwrap(), "StatefulSet", "demo");
+    assert!(
+        contains(last.template(), &new.data["spec"]["template"]),
+        "add this release: see docs/releasing.md"
+    );
+}
+
+#[test]
+fn what_can_wait_comes_with_the_next_restart() {
+    let released = Made::by(RELEASES[0].1).after(|_| ());
+    assert!(!released.is_newest());
+    let changes: [fn(&mut Resolved); 4] = [
+        |cluster| cluster.record.images.current = "broker:2".to_owned(),
+        |cluster| cluster.pools.wanted[0].pod.node_selector.clear(),
+        |cluster| drop(cluster.spec.config.insert("offsets.topic.num.partitions".to_owned(), "7".into())),
+        |cluster| cluster.defaults.log = "debug".to_owned(),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        assert!(released.after(change).is_newest(), "{number}");
+    }
+}
+
+#[test]
+fn an_upgrade_that_goes_back_restarts_no_other_broker() {
+    let released =
+        Made::by(RELEASES[0].1).after(|cluster| cluster.record.images.good = Some("broker:1".to_owned()));
+    let upgrading =
+        released.after(|cluster| cluster.record.images.current = "broker:2".to_owned()).after(|_| ());
+    let back = upgrading.after(|cluster| cluster.record.images.current = "broker:1".to_owned());
+    assert_eq!(back.template(), released.template());
+}
+
+#[test]
+fn pods_that_openshift_has_refused_lose_their_fixed_user() {
+    let has_user = |pods: i32| {
+        let mut released = Made::by(RELEASES[0].1);
+        released.stateful_set.data["status"] = json!({ "observedGeneration": 1, "replicas": pods });
+        released.after(|cluster| cluster.assigns_users = true).template().to_string().contains("65532")
+    };
+    assert_eq!((has_user(3), has_user(0)), (true, false));
+}

@@ -1,0 +1,125 @@
+//! What a worker is asked about one connector, by Kafka Connect's REST interface.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use hyper::Method;
+use milena_crds::KafkaConnectorStatus;
+use milena_crds::connector::ConnectorState;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::Workers;
+use super::decide::{Action, Seen, Step, state_name};
+use super::diagnostics::explain_refusal;
+use super::references::{Found, Settings, hide, placeholder};
+use super::rest::{self, Failure};
+use super::status::{self, MAX_LISTED};
+
+/// The worker that is asked about one connector.
+pub struct Worker<'a> {
+    pub workers: &'a Workers,
+    pub address: SocketAddr,
+    /// The connector's. That of an object needs no escaping in a path.
+    pub name: String,
+}
+
+impl Worker<'_> {
+    /// None where the worker does not know the connector.
+    async fn read<T: DeserializeOwned>(&self, part: &str) -> Result<Option<T>, Failure> {
+        match rest::get(self.address, &format!("/connectors/{}/{part}", self.name)).await {
+            Err(Failure::Missing(_)) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    pub async fn observe(&self) -> Result<(Option<Settings>, Option<Seen>), Failure> {
+        // A connector that was made through the REST interface may have settings that are null.
+        let running: Option<BTreeMap<String, Option<String>>> = self.read("config").await?;
+        let Some(running) = running else { return Ok((None, None)) };
+        let running = running.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
+        Ok((Some(running), self.read("status").await?))
+    }
+
+    /// Topics and offsets are asked for only `at_leisure`, and stay as they were where the worker does not tell.
+    pub async fn describe(
+        &self,
+        seen: &Seen,
+        running: Option<&Settings>,
+        at_leisure: bool,
+        status: &mut KafkaConnectorStatus,
+    ) {
+        let running_tasks = seen.tasks.iter().filter(|task| task.state == "RUNNING").count();
+        status.running_tasks = i32::try_from(running_tasks).unwrap_or(i32::MAX);
+        status.tasks =
+            seen.tasks.iter().take(MAX_LISTED).map(|task| status::task(task, self.workers)).collect();
+        (status.kind, status.state) = (seen.kind.clone(), Some(seen.connector.state.clone()));
+        if seen.kind.as_deref() == Some("sink") {
+            let group = running.and_then(|settings| settings.get("consumer.override.group.id")).cloned();
+            status.lag =
+                self.workers.lags.get(&group.unwrap_or_else(|| format!("connect-{}", self.name))).copied();
+        }
+        if !at_leisure {
+            return;
+        }
+        let (topics, offsets) = tokio::join!(self.read::<Value>("topics"), self.read::<Value>("offsets"));
+        if let Ok(Some(answer)) = topics {
+            let names = answer.get(&self.name).and_then(|one| one.get("topics")?.as_array());
+            status.topics =
+                names.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+            status.topics.sort();
+            status.topics.truncate(MAX_LISTED);
+        }
+        if let Ok(Some(answer)) = offsets {
+            status.offsets = status::offsets(&answer, self.workers);
+        }
+    }
+
+    pub async fn take(&self, step: &Step, wanted: Option<&Settings>) -> Result<(), Failure> {
+        let of_connector = |part: &str| format!("/connectors/{}/{part}", self.name);
+        let (method, path, body) = match step {
+            Step::Create(ConnectorState::Running) | Step::Configure => {
+                (Method::PUT, of_connector("config"), Some(json!(wanted)))
+            }
+            Step::Create(state) => {
+                let body =
+                    json!({ "name": self.name, "config": wanted, "initial_state": state_name(*state) });
+                (Method::POST, "/connectors".to_owned(), Some(body))
+            }
+            Step::SetState(ConnectorState::Running) => (Method::PUT, of_connector("resume"), None),
+            Step::SetState(ConnectorState::Paused) => (Method::PUT, of_connector("pause"), None),
+            Step::SetState(ConnectorState::Stopped) => (Method::PUT, of_connector("stop"), None),
+            Step::RestartFailed => {
+                (Method::POST, of_connector("restart?includeTasks=true&onlyFailed=true"), None)
+            }
+            Step::CarryOut(request) => match &request.action {
+                Action::ResetOffsets => (Method::DELETE, of_connector("offsets"), None),
+                Action::AlterOffsets(body) => (Method::PATCH, of_connector("offsets"), Some(body.clone())),
+                Action::Restart => (Method::POST, of_connector("restart?includeTasks=true"), None),
+                Action::RestartTask(id) => (Method::POST, of_connector(&format!("tasks/{id}/restart")), None),
+            },
+        };
+        tracing::info!(connector = self.name, worker = %self.address, %method, path, "asking a worker");
+        rest::send(self.address, method, &path, body.as_ref()).await.map(drop)
+    }
+
+    pub fn explain(&self, failure: &Failure) -> String {
+        explain_refusal(&hide(failure.message(), self.workers.secrets.as_ref()))
+    }
+}
+
+/// Whether a worker has these values: it would hand a connector the placeholder of one that it lacks. Each marker holds a `0`,
+/// so it takes the markers and a `1` for a number only once it has all. None: the class lets it check nothing.
+pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&Found]) -> Option<bool> {
+    const SETTING: &str = "tasks.max";
+    let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
+    // Without the connector's settings, with which it would try to log in.
+    let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
+    let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
+    let path = format!("/connector-plugins/{simple_name}/config/validate");
+    let answer = rest::send(worker, Method::PUT, &path, Some(&body)).await.ok()?;
+    let answer: Value = serde_json::from_slice(&answer).ok()?;
+    let mut checked = answer.get("configs")?.as_array()?.iter().filter_map(|one| one.get("value"));
+    let checked = checked.find(|one| one.get("name").is_some_and(|name| name == SETTING))?;
+    Some(checked.get("errors")?.as_array()?.is_empty())
+}

@@ -1,0 +1,101 @@
+//! The Secret in which workers find the keys that settings name. It changes under running workers, so none restarts for a
+//! connector's password.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Api, Patch, PatchParams};
+use kube::{Resource as _, ResourceExt as _};
+use milena_crds::{KafkaConnect, names};
+use serde_json::json;
+
+use super::objects::{base_name, secret_name};
+use super::references::{Found, Reference, Values};
+use crate::api::{MANAGER, within};
+use crate::context::Context;
+use crate::error::Error;
+use crate::namespaces::CONNECTION_COMPONENT;
+use crate::ownership::Owner;
+use crate::secrets::{Component, Secrets, rbac};
+
+/// Annotation of a worker's pod: the version of the Secret. A kubelet renews a pod's files when the pod changes, and
+/// otherwise only after a minute or two.
+const SECRETS_VERSION: &str = "milena.dev/secrets-version";
+
+/// The gathered Secret as it is. In a namespace without a KafkaCluster the operator first gives itself the right to it.
+pub async fn read_gathered(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
+    let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
+    let secrets = Secrets::new(context, &namespace);
+    match secrets.get(&name).await {
+        Err(Error::Refused(_)) => {
+            let reference = connect.controller_owner_ref(&()).unwrap_or_default();
+            rbac::obtain(context, &Owner { namespace, cluster: base_name(connect), reference }).await?;
+            secrets.get(&name).await
+        }
+        other => other,
+    }
+}
+
+/// Reads each Secret that is named once.
+pub async fn read_values(
+    context: &Context,
+    namespace: &str,
+    named: &BTreeSet<Reference>,
+) -> Result<Values, Error> {
+    let (secrets, mut values) = (Secrets::new(context, namespace), Values::new());
+    for name in named.iter().map(|reference| &reference.secret).collect::<BTreeSet<_>>() {
+        let secret = secrets.get(name).await?;
+        let keys = named.iter().filter(|reference| reference.secret == *name);
+        values.extend(keys.map(|reference| (reference.clone(), value_of(secret.as_ref(), reference))));
+    }
+    Ok(values)
+}
+
+pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found, String> {
+    let Reference { secret: name, key } = reference;
+    let secret = secret.ok_or_else(|| format!("there is no Secret {name}: make it, with the key {key}"))?;
+    let label = |name: &str| secret.labels().get(name).map(String::as_str);
+    // A KafkaUser's Secret has the second label where its cluster is in another namespace.
+    let is_of_user =
+        [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
+    // With the key of the cluster's authority a connector could be any user.
+    if label(names::MANAGED_BY) == Some(MANAGER) && !is_of_user {
+        return Err(format!("the Secret {name} is the operator's own, and is not handed to workers"));
+    }
+    let Some(value) = secret.data.as_ref().and_then(|data| data.get(key)) else {
+        let keys: Vec<&str> = secret.data.iter().flatten().map(|(key, _)| key.as_str()).collect();
+        return Err(format!("the Secret {name} has no key {key}; it has: {}", keys.join(", ")));
+    };
+    Ok(Found::new(&secret.uid().unwrap_or_default(), &value.0))
+}
+
+/// What the gathered Secret is to hold. A file that was there stays while it `is_used`: what runs with settings of before
+/// reads it again at each restart.
+pub fn content(
+    values: &Values,
+    before: Option<&Secret>,
+    is_used: impl Fn(&str) -> bool,
+) -> BTreeMap<String, ByteString> {
+    let mut all = before.and_then(|secret| secret.data.clone()).unwrap_or_default();
+    all.retain(|file, _| !file.starts_with('_') && is_used(file));
+    for (reference, found) in values {
+        if let Ok(found) = found {
+            all.insert(reference.file(), ByteString(found.value.clone()));
+            all.insert(found.marker(), ByteString(b"0".to_vec()));
+        }
+    }
+    all
+}
+
+/// Has kubelets bring that version of the Secret into these pods now.
+pub async fn hasten(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
+    let Some(version) = secret.resource_version().filter(|_| secret.data.is_some()) else { return Ok(()) };
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &secret.namespace().unwrap_or_default());
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": { SECRETS_VERSION: version } } }));
+    for pod in pods.iter().filter(|pod| pod.annotations().get(SECRETS_VERSION) != Some(&version)) {
+        context.may_write()?;
+        within(api.patch_metadata(&pod.name_any(), &PatchParams::default(), &patch)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! A broker whose renewal is overdue is asked whether it runs, before its Lease ends: an admission webhook that hangs holds up every
+//! write, and says nothing of brokers. Replicas that wait ask, too, for they are to take over with all that is known.
+//!
+//! An expired Lease is confirmed before an election rests on it: the watch may lag, or the API server may have been the one
+//! that was away.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::Api;
+use milena_crds::names;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::{Gone, Liveness, ProbeOutcome, probe};
+use crate::brokers::Process;
+use crate::clock::Clock;
+use crate::identity::Identity;
+use crate::state::Handle;
+
+/// How long the API server may take to show one Lease.
+const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a broker may take to say that it runs.
+const ANSWER: Duration = Duration::from_millis(1500);
+/// Wait before the same broker is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// Longest wait before Leases are looked at again: a new one is overdue no sooner.
+const LONGEST_WAIT: Duration = Duration::from_millis(1500);
+/// Kafka's request ApiVersions in version 0, without a client id.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
+
+/// Asks one cluster's brokers until nothing is left of it. Apart from elections, which wait for their writes.
+pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
+    let (mut asked, mut questions) = (BTreeSet::new(), FuturesUnordered::new());
+    let (handle, identity) = (&*handle, &identity);
+    while !handle.is_closed() {
+        let now = clock.now();
+        let (overdue, next) = {
+            let mut state = handle.state();
+            (state.brokers.begin_asking(now), state.brokers.next_overdue(now))
+        };
+        for (broker, process) in overdue {
+            if asked.insert(broker) {
+                questions.push(async move {
+                    ask_broker(handle, identity, clock, broker, &process).await;
+                    sleep(ASK_AGAIN).await;
+                    broker
+                });
+            }
+        }
+        tokio::select! {
+            () = sleep(next.map_or(LONGEST_WAIT, |next| next.saturating_sub(now))) => {}
+            Some(broker) = questions.next() => {
+                asked.remove(&broker);
+            }
+        }
+    }
+}
+
+/// Asks one broker, and notes its answer.
+async fn ask_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
+    match timeout(ANSWER, hear_from(identity, process)).await.unwrap_or_else(|late| Err(late.into())) {
+        Ok(()) => {
+            if handle.state().brokers.apply_running(broker, process.epoch, clock.now()) {
+                handle.wake_partitions.notify_one();
+            }
+        }
+        Err(error) => tracing::debug!(broker, %error, "a broker does not say that it runs"),
+    }
+}
+
+/// A connection alone says nothing: the kernel takes it for a process that is frozen. A handshake needs no key that the broker knows,
+/// and a new operator could not tell it one while writes hang.
+async fn hear_from(identity: &Identity, process: &Process) -> io::Result<()> {
+    let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
+    let Some(endpoint) = process.internal else {
+        stream.write_all(&API_VERSIONS).await?;
+        return stream.read_i32().await.map(drop);
+    };
+    match identity.key_behind(stream).await? == endpoint.key {
+        true => Ok(()),
+        false => Err(io::Error::other("another process has its address")),
+    }
+}
+
+impl Liveness {
+    /// Confirms Leases that have expired since. `false`: the API server does not answer now, and no election could be
+    /// written anyway.
+    pub async fn confirm_expired_leases(&mut self) -> bool {
+        let now = self.clock.now();
+        let (expired, is_suspicious) = {
+            let state = self.handle.state();
+            (state.brokers.expired(now), state.brokers.is_suspicious(now))
+        };
+        let standing: BTreeSet<Gone> = expired.iter().map(|(id, process)| (*id, process.epoch)).collect();
+        self.confirmed.retain(|gone| standing.contains(gone));
+        let new = expired
+            .into_iter()
+            .filter(|(id, process)| is_suspicious || !self.confirmed.contains(&(*id, process.epoch)));
+        let all = new.map(|(id, process)| self.confirm_expired_lease(id, process, is_suspicious));
+        let confirmed: Vec<Option<Gone>> = futures::future::join_all(all).await;
+        let is_answered = confirmed.iter().all(Option::is_some);
+        self.confirmed.extend(confirmed.into_iter().flatten());
+        is_answered
+    }
+
+    /// Reads one Lease past every cache. Where so many have expired together that the API server is the likelier culprit,
+    /// the broker itself is tried.
+    async fn confirm_expired_lease(&self, id: i32, process: Process, is_suspicious: bool) -> Option<Gone> {
+        let (namespace, cluster) = &self.handle.name;
+        let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
+        let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::lease(cluster, id))).await.ok()?.ok()?;
+        let is_renewed = lease.is_some_and(|lease| {
+            self.handle.state().brokers.apply_lease(cluster, &lease, false, self.clock.now())
+        });
+        if is_suspicious && !is_renewed {
+            let probed = match process.address() {
+                Some(address) => probe(address).await,
+                None => ProbeOutcome::Silence,
+            };
+            let mut state = self.handle.state();
+            match probed {
+                ProbeOutcome::Listens(_) => state.brokers.apply_answer(id, self.clock.now()),
+                ProbeOutcome::Refused | ProbeOutcome::Silence => {
+                    state.brokers.apply_end(id, process.epoch, self.clock.now());
+                }
+            }
+        }
+        let is_unasked = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
+        if is_unasked {
+            ask_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
+        }
+        Some((id, process.epoch))
+    }
+}

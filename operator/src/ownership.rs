@@ -1,0 +1,191 @@
+//! Whether an object belongs to a cluster. An owner reference names a uid, and no backup keeps those: what a restore brings back,
+//! or a deleted KafkaCluster leaves behind, is known by its labels, and is adopted.
+
+mod managed_fields;
+
+#[cfg(test)]
+mod tests;
+
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::api::{Api, ApiResource, DynamicObject, Patch, PatchParams};
+use kube::runtime::events::EventType;
+use kube::{Resource as _, ResourceExt as _};
+use milena_crds::{GROUP, KafkaCluster, names};
+use milena_internal::introduction::members;
+use serde_json::json;
+
+use crate::api::{MANAGER, within};
+use crate::context::Context;
+use crate::error::Error;
+
+/// Kubernetes' label of an EndpointSlice: the program that looks after it.
+const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+
+/// The object with which a Secret goes, and the KafkaCluster that it is for.
+#[derive(Clone, Debug)]
+pub struct Owner {
+    /// Namespace of all three.
+    pub namespace: String,
+    /// Name of the KafkaCluster.
+    pub cluster: String,
+    /// The KafkaCluster or a KafkaUser.
+    pub reference: OwnerReference,
+}
+
+/// How an object stands to a KafkaCluster, or to one of its KafkaUsers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// It names that one as its owner.
+    Own,
+    /// It was made for one of that name, and has no owner, or one that is gone.
+    Orphan,
+    /// It is another program's, or another cluster's.
+    Foreign,
+}
+
+/// How an object stands to an owner.
+pub fn judge(object: &ObjectMeta, owner: &Owner) -> Claim {
+    let owners = || object.owner_references.iter().flatten();
+    if owners().any(|one| one.uid == owner.reference.uid) {
+        return Claim::Own;
+    }
+    let has_other_controller =
+        owners().any(|one| one.controller == Some(true) && !has_same_name(one, &owner.reference));
+    if is_made_for(object, &owner.cluster) && !has_other_controller { Claim::Orphan } else { Claim::Foreign }
+}
+
+/// Whether the labels of an object say that the operator or a broker made it for that cluster.
+pub fn is_made_for(object: &ObjectMeta, cluster: &str) -> bool {
+    label(object, names::CLUSTER) == Some(cluster)
+        && (label(object, names::MANAGED_BY) == Some(MANAGER) || label(object, names::BROKER).is_some())
+        // Kubernetes copies the labels of a Service to its own EndpointSlices.
+        && label(object, SLICE_MANAGED_BY).is_none_or(|program| program == MANAGER)
+}
+
+/// Whether an object of the kind `plural` has the labels and the name of a part of a cluster that no reconcile may ask for any
+/// more. Labels alone do not tell: a person's copy of a Service has them, too, and must not be pruned.
+pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
+    let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
+        return false;
+    };
+    let number = name.rsplit_once('-').and_then(|(_, number)| number.parse().ok());
+    is_made_for(object, cluster)
+        && match plural {
+            "services" => {
+                name == names::zookeeper_service(cluster)
+                    || number.is_some_and(|broker| name == names::broker_service(cluster, broker))
+            }
+            "endpointslices" => label(object, SLICE_MANAGED_BY) == Some(MANAGER),
+            "configmaps" => name == names::authority_config_map(cluster),
+            "secrets" => name == names::listeners_secret(cluster),
+            "leases" => names::broker_of_lease(cluster, name).is_some(),
+            "kafkapartitions" => name == members::object_name(cluster),
+            _ => false,
+        }
+}
+
+/// Whether an owner is one that the operator gives: one of Milena's kinds, or the Secret with a cluster's copies.
+pub fn is_given_by_operator(owner: &OwnerReference) -> bool {
+    owner.api_version.split_once('/').is_some_and(|(group, _)| group == GROUP)
+        || owner.kind == "Secret" && owner.name.ends_with("-copies")
+}
+
+/// The owners `wanted`, then those `present` that are no earlier objects of their names.
+pub fn with_owners(present: &[OwnerReference], wanted: &[OwnerReference]) -> Vec<OwnerReference> {
+    let others = present.iter().filter(|one| !wanted.iter().any(|new| has_same_name(one, new)));
+    wanted.iter().chain(others).cloned().collect()
+}
+
+fn has_same_name(one: &OwnerReference, other: &OwnerReference) -> bool {
+    one.kind == other.kind && one.name == other.name
+}
+
+fn label<'a>(object: &'a ObjectMeta, name: &str) -> Option<&'a str> {
+    object.labels.as_ref()?.get(name).map(String::as_str)
+}
+
+/// Gives an object that `owner`, and a `second` one beside it. Answers with its metadata then; one that is foreign stays as it is.
+///
+/// # Errors
+/// [`Error::Conflict`] where the object has changed meanwhile, or the KafkaCluster is about to go.
+pub async fn adopt(
+    context: &Context,
+    kind: &ApiResource,
+    name: &str,
+    owner: &Owner,
+    second: Option<&OwnerReference>,
+) -> Result<ObjectMeta, Error> {
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &owner.namespace, kind);
+    let present = within(api.get_metadata(name)).await?.metadata;
+    let claim = judge(&present, owner);
+    let before = present.owner_references.as_deref().unwrap_or_default();
+    let wanted: Vec<OwnerReference> = [&owner.reference].into_iter().chain(second).cloned().collect();
+    let owners = with_owners(before, &wanted);
+    if claim == Claim::Foreign || owners == before {
+        return Ok(present);
+    }
+    let is_adopted = claim == Claim::Orphan && owner.reference.kind == KafkaCluster::kind(&());
+    let cluster = if is_adopted { Some(read_living_cluster(context, owner).await?) } else { None };
+    let is_applied = present.annotations.as_ref().is_some_and(|all| all.contains_key(names::APPLIED));
+    let managers = present.managed_fields.as_deref().filter(|_| is_adopted && is_applied);
+    let managed_fields = managers.and_then(managed_fields::take_over);
+    let got = write(context, &api, &present, ObjectMeta { managed_fields, ..with(owners) }).await?;
+    if let Some(cluster) = cluster {
+        tracing::info!(namespace = owner.namespace, kind = kind.kind, name, "adopting an object");
+        let note =
+            format!("The {} {name} was restored or left behind; it belongs to this KafkaCluster", kind.kind);
+        context.tell(&cluster, EventType::Normal, "Adopted", &format!("Adopt{}", kind.kind), note).await;
+    }
+    Ok(got)
+}
+
+/// Takes away the owners that the operator gave an object, so that Kubernetes deletes it with none of them.
+pub async fn release(
+    context: &Context,
+    kind: &ApiResource,
+    namespace: &str,
+    name: &str,
+) -> Result<(), Error> {
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), namespace, kind);
+    let present = within(api.get_metadata(name)).await?.metadata;
+    let (given, others): (Vec<_>, Vec<_>) =
+        present.owner_references.iter().flatten().cloned().partition(is_given_by_operator);
+    if !given.is_empty() {
+        tracing::info!(namespace, kind = kind.kind, name, "an object is to outlive its KafkaCluster");
+        // Without an owner Argo CD would prune it.
+        let annotations =
+            Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        write(context, &api, &present, ObjectMeta { annotations, ..with(others) }).await?;
+    }
+    Ok(())
+}
+
+/// The KafkaCluster past every cache: `kubectl delete --cascade=orphan` takes owners away, which a watch may show before it shows
+/// the deletion.
+async fn read_living_cluster(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
+    let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
+    let found = within(api.get_opt(&owner.cluster)).await?;
+    let lives = |found: &KafkaCluster| {
+        found.metadata.deletion_timestamp.is_none() && found.uid().as_ref() == Some(&owner.reference.uid)
+    };
+    found.filter(lives).map(|found| found.object_ref(&())).ok_or(Error::Conflict)
+}
+
+fn with(owners: Vec<OwnerReference>) -> ObjectMeta {
+    ObjectMeta { owner_references: Some(owners), ..ObjectMeta::default() }
+}
+
+/// Changes the metadata of the version that was judged.
+async fn write(
+    context: &Context,
+    api: &Api<DynamicObject>,
+    present: &ObjectMeta,
+    change: ObjectMeta,
+) -> Result<ObjectMeta, Error> {
+    context.may_write()?;
+    let change = ObjectMeta { resource_version: present.resource_version.clone(), ..change };
+    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let (name, patch) = (present.name.as_deref().unwrap_or_default(), json!({ "metadata": change }));
+    Ok(within(api.patch_metadata(name, &parameters, &Patch::Merge(patch))).await?.metadata)
+}

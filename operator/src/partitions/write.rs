@@ -1,0 +1,124 @@
+//! Writes KafkaPartitions objects by compare-and-swap.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyper::header::{ACCEPT, HeaderValue};
+use kube::api::PostParams;
+use kube::core::{ObjectMeta, PartialObjectMeta, Request};
+use kube::{Api, Resource as _, ResourceExt as _};
+use milena_controller::ChunkWrite;
+use milena_crds::partitions::KafkaPartitions;
+use milena_crds::{KafkaCluster, names};
+
+use crate::api::{MANAGER, owner, within};
+use crate::context::Context;
+use crate::error::Error;
+use crate::state::Handle;
+
+/// Asks for no more than an object's metadata. The rest is what was written: after a broker's death an API server has better
+/// to do than to write out hundreds of partitions, and so has the operator, which would read them.
+const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+
+/// Wait for an API server that does not answer.
+const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Writes one object, and hands in what is there then.
+///
+/// # Errors
+/// As [`write`]; what is there instead was handed in.
+pub async fn write_and_apply(
+    context: &Context,
+    handle: &Handle,
+    cluster: &KafkaCluster,
+    change: ChunkWrite,
+    version: Option<String>,
+) -> Result<(), Error> {
+    let annotations = handle.state().annotations_of(&change);
+    match write(context, cluster, version, annotations, &change).await {
+        Ok(object) => {
+            handle.state().take_chunk_answer(object);
+            Ok(())
+        }
+        Err(error) => {
+            // Whether or not the write was done: what is there now is what the next one begins from.
+            match read(context, cluster, change.chunk).await {
+                Ok(Some(object)) => handle.state().take_chunk_answer(object),
+                Ok(None) => {
+                    let name = names::partitions_object(&handle.name.1, change.chunk);
+                    handle.state().remove_chunk(&handle.name.1, &name, None);
+                }
+                Err(_) => tokio::time::sleep(PARTITIONS_READ_RETRY_DELAY).await,
+            }
+            handle.state().controller.chunk_failed(&change);
+            Err(error)
+        }
+    }
+}
+
+/// Writes an object over the version that the decision was made on.
+///
+/// # Errors
+/// [`Error::Conflict`] if it is no longer that version, [`Error::NotFound`] if it is gone.
+async fn write(
+    context: &Context,
+    cluster: &KafkaCluster,
+    version: Option<String>,
+    annotations: BTreeMap<String, String>,
+    write: &ChunkWrite,
+) -> Result<KafkaPartitions, Error> {
+    context.may_write()?;
+    let name = names::partitions_object(&cluster.name_any(), write.chunk);
+    let version = version.filter(|_| !write.create);
+    let metadata = ObjectMeta { annotations: Some(annotations), ..metadata(cluster, name.clone(), version) };
+    let object = KafkaPartitions { metadata, spec: write.spec.clone() };
+    let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+    let (path, text) =
+        (KafkaPartitions::url_path(&(), cluster.namespace().as_deref()), serde_json::to_vec(&object)?);
+    let request = Request::new(path);
+    let request = if write.create {
+        request.create(&parameters, text)
+    } else {
+        request.replace(&name, &parameters, text)
+    };
+    let mut request = request.map_err(kube::Error::BuildRequest)?;
+    request.headers_mut().insert(ACCEPT, HeaderValue::from_static(METADATA));
+    let answer: PartialObjectMeta<KafkaPartitions> = within(context.client.request(request)).await?;
+    Ok(KafkaPartitions { metadata: answer.metadata, ..object })
+}
+
+/// An object as it is now, past every cache.
+///
+/// # Errors
+/// When the API server does not answer.
+async fn read(
+    context: &Context,
+    cluster: &KafkaCluster,
+    chunk: u32,
+) -> Result<Option<KafkaPartitions>, Error> {
+    within(api(context, cluster).get_opt(&names::partitions_object(&cluster.name_any(), chunk))).await
+}
+
+fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {
+    Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
+}
+
+/// The state of partitions goes with the cluster only where the volumes do: records that stay could not be found again
+/// without it, for epochs must never go back.
+fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> ObjectMeta {
+    let labels = [
+        (names::CLUSTER, cluster.name_any()),
+        (names::MANAGED_BY, MANAGER.to_owned()),
+        (names::COMPONENT, "partitions".to_owned()),
+    ];
+    let goes = cluster.spec.storage.delete_with_cluster;
+    let owners = cluster.uid().filter(|_| goes).map(|uid| vec![owner(&cluster.name_any(), &uid)]);
+    ObjectMeta {
+        name: Some(name),
+        namespace: cluster.namespace(),
+        labels: Some(labels.map(|(key, value)| (key.to_owned(), value)).into()),
+        owner_references: owners,
+        resource_version: version,
+        ..ObjectMeta::default()
+    }
+}

@@ -1,0 +1,151 @@
+//! The right to Secrets. An operator for all namespaces is installed without it: in a namespace with a KafkaCluster it gives itself the
+//! ClusterRole that the chart made for that, by a RoleBinding that goes with the last of the cluster's objects.
+
+use std::time::Duration;
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
+use k8s_openapi::api::authorization::v1::{
+    ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
+};
+use k8s_openapi::api::rbac::v1::{RoleBinding, RoleRef, Subject};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::{Api, Client};
+use tokio::time::sleep;
+
+use crate::api::{MANAGER, Scope, within};
+use crate::context::Context;
+use crate::error::Error;
+use crate::ownership::Owner;
+
+/// A new right counts a moment later: it is looked so often whether it does, with this pause.
+const NEW_RIGHT_CHECKS: u32 = 40;
+const NEW_RIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Waits between two looks whether another replica has obtained it.
+const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(15))
+    .without_max_times();
+
+/// Obtains the right for a KafkaCluster, unless it is there. Where the operator may not, what it does with Secrets is refused, and says so.
+pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
+    let namespace = &cluster.namespace;
+    if is_there(&context.client, namespace).await? {
+        return Ok(());
+    }
+    context.may_write()?;
+    let Some(binding) = binding(&context.client, cluster).await? else { return Ok(()) };
+    let (name, api) = (name_of(cluster), Api::<RoleBinding>::namespaced(context.client.clone(), namespace));
+    delete_if_of_another_installation(&api, &name, &binding.role_ref).await?;
+    match within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await {
+        Ok(_) => tracing::info!(namespace, name, "the operator may read the Secrets of this namespace"),
+        // It may not, or the chart of an earlier version made no such role.
+        Err(error @ (Error::Refused(_) | Error::NotFound)) => {
+            tracing::warn!(namespace, %error, "the operator may not read Secrets, nor let itself do it");
+            return Ok(());
+        }
+        Err(error) => return Err(error),
+    }
+    for _ in 0..NEW_RIGHT_CHECKS {
+        if is_there(&context.client, namespace).await? {
+            break;
+        }
+        sleep(NEW_RIGHT_CHECK_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// A binding that was restored may name the role of an operator that was installed under another name, and a role cannot be changed.
+async fn delete_if_of_another_installation(
+    api: &Api<RoleBinding>,
+    name: &str,
+    role: &RoleRef,
+) -> Result<(), Error> {
+    let is_stale = |found: &RoleBinding| {
+        let subjects = found.subjects.as_deref().unwrap_or_default();
+        let its_role = |one: &Subject| role_of(one.namespace.as_deref().unwrap_or_default(), &one.name);
+        found.role_ref != *role && matches!(subjects, [one] if found.role_ref.name == its_role(one))
+    };
+    let deleted = match within(api.get(name)).await {
+        Ok(found) if is_stale(&found) => within(api.delete(name, &DeleteParams::default())).await.map(drop),
+        other => other.map(drop),
+    };
+    match deleted {
+        Ok(()) | Err(Error::NotFound | Error::Refused(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Has the right last as long as a second owner, the copies of the cluster's objects: the operator reads and deletes those after
+/// the KafkaCluster is gone. Each cluster has its own binding, so none loses the right with a neighbour.
+pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
+    if matches!(context.scope, Scope::Only(_)) {
+        return Ok(());
+    }
+    context.may_write()?;
+    let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
+    let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
+    // Under the name of another manager this owner stands beside the first.
+    let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
+    match within(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
+        // Roles that were made by other means grant the right themselves.
+        Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Waits until the right is there, whoever has obtained it.
+pub async fn wait_until_granted(client: &Client, namespace: &str) {
+    let mut waits = MISSING_RIGHT_WAITS.build();
+    while !matches!(is_there(client, namespace).await, Ok(true)) {
+        sleep(waits.next().unwrap_or_default()).await;
+    }
+}
+
+async fn is_there(client: &Client, namespace: &str) -> Result<bool, Error> {
+    let asked = ResourceAttributes {
+        namespace: Some(namespace.to_owned()),
+        resource: Some("secrets".to_owned()),
+        verb: Some("list".to_owned()),
+        ..ResourceAttributes::default()
+    };
+    let spec = SelfSubjectAccessReviewSpec { resource_attributes: Some(asked), ..Default::default() };
+    let review = SelfSubjectAccessReview { spec, ..SelfSubjectAccessReview::default() };
+    let answer = within(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
+    Ok(answer.status.is_some_and(|status| status.allowed))
+}
+
+fn name_of(cluster: &Owner) -> String {
+    format!("{}-operator-secrets", cluster.cluster)
+}
+
+/// The ClusterRole that the chart makes for an operator with that ServiceAccount.
+fn role_of(namespace: &str, account: &str) -> String {
+    format!("{namespace}-{account}-secrets")
+}
+
+/// The binding; none where the operator is no ServiceAccount: the chart calls the role after that.
+async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>, Error> {
+    let review = SelfSubjectReview::default();
+    let answer = within(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
+    let user = answer.status.and_then(|status| status.user_info?.username).unwrap_or_default();
+    let account = user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':'));
+    Ok(account.map(|(namespace, name)| RoleBinding {
+        metadata: ObjectMeta {
+            name: Some(name_of(cluster)),
+            owner_references: Some(vec![cluster.reference.clone()]),
+            ..ObjectMeta::default()
+        },
+        role_ref: RoleRef {
+            api_group: "rbac.authorization.k8s.io".to_owned(),
+            kind: "ClusterRole".to_owned(),
+            name: role_of(namespace, name),
+        },
+        subjects: Some(vec![Subject {
+            kind: "ServiceAccount".to_owned(),
+            name: name.to_owned(),
+            namespace: Some(namespace.to_owned()),
+            api_group: None,
+        }]),
+    }))
+}

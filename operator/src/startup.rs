@@ -1,0 +1,239 @@
+//! Which kinds are watched, and where their changes go.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::core::PartialObjectMeta;
+use kube::runtime::watcher::Config;
+use kube::{Api, Resource, ResourceExt as _};
+use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use milena_kubeclient::Guarded;
+use serde::de::DeserializeOwned;
+use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::sync::watch::{Receiver, Sender};
+use tokio::time::timeout;
+
+use crate::anti_affinity;
+use crate::api::MANAGER;
+use crate::backup;
+use crate::clock::Clock;
+use crate::cluster;
+use crate::context::Context;
+use crate::crds::{Definition, KINDS, MIRRORS};
+use crate::leader::Namespaces;
+use crate::mirrors;
+use crate::partitions;
+use crate::secrets::{Component, rbac};
+use crate::state::{Clusters, Handle, cluster_label};
+use crate::users;
+use crate::watch::{Change, Watch, deliver};
+
+/// Users are looked after so soon where nothing is known of the Secrets.
+const SECRETS: Duration = Duration::from_secs(5);
+
+/// Starts every watch. `synced` becomes true when each has brought its first list, but for those of users and their Secrets: for
+/// them `users_synced` does, and `mirrors_synced` for KafkaMirrors. `ended`: a definition was deleted, and with it what is watched here.
+pub fn start(
+    context: &Context,
+    synced: Sender<bool>,
+    users_synced: Sender<bool>,
+    mirrors_synced: Sender<bool>,
+    ended: &Sender<bool>,
+) -> Arc<Clusters> {
+    let (claimed, clock) = (Namespaces::claim(context), Clock::start());
+    let (namespaces, new_namespaces) = mpsc::unbounded_channel();
+    let listed = Sender::new(BTreeSet::new());
+    let known = listed.subscribe();
+    let (for_clusters, nodes) = (claimed.clone(), cluster::watch_nodes(context.client.clone()));
+    let clusters = Arc::new(Clusters::new(clock, move |handle| {
+        let begin = for_clusters.context_for(&handle);
+        // The receiver lives as long as the operator.
+        let _ = namespaces.send(handle.name.0.clone());
+        tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));
+        tokio::spawn(run_users(Arc::clone(&handle), begin.clone(), known.clone()));
+        tokio::spawn(backup::run(Arc::clone(&handle), begin.clone()));
+        tokio::spawn(anti_affinity::run(Arc::clone(&handle), begin.clone()));
+        tokio::spawn(cluster::tell_node_ranges(Arc::clone(&handle), begin.clone(), nodes.clone()));
+        tokio::spawn(mirrors::run(Arc::clone(&handle), begin.clone(), clock));
+        tokio::spawn(partitions::run(handle, begin.clone(), clock));
+    }));
+    tokio::spawn(watch_secrets(context.clone(), Arc::clone(&clusters), new_namespaces, listed));
+    tokio::spawn(crate::namespaces::run(Arc::clone(&clusters), context.clone()));
+    tokio::spawn(cluster::sweep(context.clone()));
+    start_late_ones(context, &clusters, users_synced, ended);
+    start_mirrors(context, &clusters, mirrors_synced, ended);
+    crate::connect::start(context, &clusters, &claimed);
+    crate::schemas::start(context, &clusters, &claimed, clock);
+    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: false, ended };
+    let (scope, client) = (&context.scope, &context.client);
+
+    let into = Arc::clone(&clusters);
+    let own_name: fn(&KafkaCluster) -> Option<String> = |cluster| Some(cluster.name_any());
+    starter.add(scope.apis(client), "kafkaclusters", &Config::default(), own_name, move |change| {
+        into.cluster(change);
+    });
+    let into = Arc::clone(&clusters);
+    let of_topic: fn(&KafkaTopic) -> Option<String> = |topic| Some(topic.cluster_name().to_owned());
+    starter.add(scope.apis(client), "kafkatopics", &Config::default(), of_topic, move |change| {
+        into.topic(change)
+    });
+    let into = Arc::clone(&clusters);
+    let of_chunk: fn(&KafkaPartitions) -> Option<String> = |chunk| Some(chunk.spec.cluster.clone());
+    starter.add(scope.apis(client), "kafkapartitions", &Config::default(), of_chunk, move |change| {
+        into.chunk(change)
+    });
+    // Leases and pods of brokers, and no others.
+    let brokers = Config::default().labels(names::CLUSTER);
+    let into = Arc::clone(&clusters);
+    starter.add(scope.apis(client), "leases", &brokers, cluster_label, move |change| into.lease(change));
+    let into = Arc::clone(&clusters);
+    starter.add(scope.apis(client), "pods", &brokers, cluster_label, move |change| into.pod(change));
+
+    let managed = Config::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
+    for kind in cluster::kinds() {
+        let (into, plural) = (Arc::clone(&clusters), kind.plural.clone());
+        starter.add(scope.dynamic(client, &kind), &kind.plural, &managed, cluster_label, move |change| {
+            into.owned(&plural, change);
+        });
+    }
+    starter.lists.done();
+    clusters
+}
+
+/// Watches that came with a later version than the first: where the operator's roles are of that one, or the definitions, it does
+/// without.
+fn start_late_ones(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
+    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
+    let (scope, client) = (&context.scope, &context.client);
+    let into = Arc::clone(clusters);
+    let of_user: fn(&KafkaUser) -> Option<String> = |user| Some(user.cluster_name().to_owned());
+    starter
+        .add(scope.apis(client), "kafkausers", &Config::default(), of_user, move |change| into.user(change));
+    let managed = Config::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
+    for kind in cluster::outside_kinds() {
+        let (into, plural) = (Arc::clone(clusters), kind.plural.clone());
+        starter.add(scope.dynamic(client, &kind), &kind.plural, &managed, cluster_label, move |change| {
+            into.owned(&plural, change);
+        });
+    }
+    starter.lists.done();
+}
+
+/// KafkaMirrors came later still: users do not wait for them.
+fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
+    let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
+    let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));
+    let of_mirror: fn(&KafkaMirror) -> Option<String> = |mirror| Some(mirror.spec.cluster.clone());
+    starter.add(apis, MIRRORS, &Config::default(), of_mirror, move |change| into.mirror(change));
+    starter.lists.done();
+}
+
+/// Looks after the users of a cluster once the Secrets of its namespace are known. Where the operator may not see them, each one that it
+/// makes tells whether it is there.
+async fn run_users(handle: Arc<Handle>, context: Context, mut listed: Receiver<BTreeSet<String>>) {
+    let is_listed = listed.wait_for(|listed| listed.contains(&handle.name.0));
+    let _ = timeout(SECRETS, is_listed).await;
+    users::run(handle, context).await;
+}
+
+/// Watches the Secrets that the operator has made, in namespaces that have clusters: it may see no others.
+async fn watch_secrets(
+    context: Context,
+    clusters: Arc<Clusters>,
+    mut namespaces: UnboundedReceiver<String>,
+    listed: Sender<BTreeSet<String>>,
+) {
+    let components = Component::ALL.map(Component::name).join(",");
+    let made = format!("{}={MANAGER},{} in ({components})", names::MANAGED_BY, names::COMPONENT);
+    let mut watched = BTreeSet::new();
+    while let Some(namespace) = namespaces.recv().await {
+        if !watched.insert(namespace.clone()) {
+            continue;
+        }
+        let (context, clusters, listed) = (context.clone(), Arc::clone(&clusters), listed.clone());
+        let config = Config::default().labels(&made);
+        tokio::spawn(async move {
+            rbac::wait_until_granted(&context.client, &namespace).await;
+            let api: Api<Guarded<PartialObjectMeta<Secret>>> =
+                Api::namespaced(context.client.clone(), &namespace);
+            let resource = "secrets".to_owned();
+            let cluster_of = cluster_label;
+            let watch = Watch { api, config, resource, cluster_of, may_be_refused: true, definition: None };
+            deliver(watch, context.metrics.clone(), move |change| {
+                let is_complete = matches!(change, Change::Listed);
+                clusters.secret(change);
+                if is_complete {
+                    listed.send_if_modified(|listed| listed.insert(namespace.clone()));
+                }
+            })
+            .await;
+        });
+    }
+}
+
+/// Starts one watch after the other.
+struct Starter<'a> {
+    context: &'a Context,
+    lists: Arc<Lists>,
+    may_be_refused: bool,
+    ended: &'a Sender<bool>,
+}
+
+impl Starter<'_> {
+    fn add<K>(
+        &self,
+        apis: Vec<Api<Guarded<K>>>,
+        resource: &str,
+        config: &Config,
+        cluster_of: fn(&K) -> Option<String>,
+        sink: impl Fn(Change<K>) + Clone + Send + 'static,
+    ) where
+        K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+    {
+        for api in apis {
+            self.lists.one_more();
+            let (sink, lists, mut listed) = (sink.clone(), Arc::clone(&self.lists), false);
+            let (resource, may_be_refused) = (resource.to_owned(), self.may_be_refused);
+            let definition = KINDS.iter().chain([&MIRRORS]).find(|kind| **kind == resource);
+            let definition =
+                definition.map(|kind| Definition::new(self.context.client.clone(), kind, self.ended.clone()));
+            let watch =
+                Watch { api, config: config.clone(), resource, cluster_of, may_be_refused, definition };
+            tokio::spawn(deliver(watch, self.context.metrics.clone(), move |change| {
+                let complete = matches!(change, Change::Listed);
+                sink(change);
+                if complete && !std::mem::replace(&mut listed, true) {
+                    lists.done();
+                }
+            }));
+        }
+    }
+}
+
+/// How many first lists are still to come.
+struct Lists {
+    missing: AtomicUsize,
+    synced: Sender<bool>,
+}
+
+impl Lists {
+    /// One is to come: that all watches have been started.
+    fn new(synced: Sender<bool>) -> Self {
+        Self { missing: AtomicUsize::new(1), synced }
+    }
+
+    fn one_more(&self) {
+        self.missing.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn done(&self) {
+        if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
+            tracing::info!("every first list is complete");
+            self.synced.send_replace(true);
+        }
+    }
+}

@@ -1,0 +1,471 @@
+//! What is known of each KafkaCluster: filled by the watches, read by the two tasks that look after it.
+//!
+//! There are no queues. A watch changes the state and wakes a task; a task that was busy sees all changes at once.
+
+pub mod backup_format;
+pub mod backup_ledger;
+mod partitions;
+mod summary;
+mod write_responses;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::core::{DynamicObject, PartialObjectMeta};
+use kube::{Resource, ResourceExt as _};
+use milena_controller::{Controller, Removal};
+use milena_crds::listeners::ListenerType;
+use milena_crds::topic::requests::Remembers as _;
+use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use milena_internal::introduction::members;
+use tokio::sync::Notify;
+
+use crate::brokers::Brokers;
+use crate::clock::Clock;
+use crate::delegates::registry::DelegateRegistry;
+use crate::secrets::{Component, Known};
+use crate::watch::{Change, ObjectName, name_of, version_of};
+use backup_ledger::Ledger;
+use partitions::Objects;
+use write_responses::Deletions;
+
+pub use partitions::Versions;
+pub use summary::{Summary, summarize};
+
+/// Plural of the kind, and name: an object of a cluster.
+pub type OwnedName = (String, String);
+
+/// What is known of one cluster.
+pub struct State {
+    /// The KafkaCluster; `None` while there are only topics that name it, or what is left of it.
+    pub cluster: Option<Arc<KafkaCluster>>,
+    /// The objects that it is made of, as they are.
+    pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
+    /// Its users, without their rights, by name of the object.
+    pub users: BTreeMap<String, Arc<KafkaUser>>,
+    /// Its KafkaMirrors, by name.
+    pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
+    /// It has had one since the operator started. Its brokers keep their rights, by which they learn that the last is gone.
+    pub had_mirrors: bool,
+    /// Secrets that the operator made for it and for its users.
+    pub secrets: BTreeMap<String, Known>,
+    /// Which of the objects that the operator makes were deleted lately.
+    deletions: Deletions,
+    /// Topics and partitions.
+    pub controller: Controller,
+    /// Versions of the KafkaPartitions objects.
+    pub objects: Objects,
+    /// Brokers, and which of them live.
+    pub brokers: Brokers,
+    /// Copies of its objects, and what is to outlive their definitions.
+    pub copies: Ledger,
+    /// Which brokers share a node, and what is done about it.
+    pub shared_nodes: Option<String>,
+    /// What its members' object says of the ranges of nodes; none while there is no such object.
+    pub node_ranges: Option<String>,
+    /// Topics and partitions were looked at since the start: before, nothing is known of what is missing.
+    pub planned: bool,
+    /// Nothing is left of the cluster: its tasks end.
+    pub closed: bool,
+}
+
+impl State {
+    fn is_empty(&self) -> bool {
+        let summary = self.controller.summary();
+        let known = summary.topics + self.objects.len() + self.owned.len() + self.brokers.processes().len();
+        self.cluster.is_none() && known == 0 && self.users.is_empty() && self.mirrors.is_empty()
+    }
+
+    /// A KafkaMirror as a watch or an answer shows it. One that is older than what is known is passed over.
+    pub fn apply_mirror(&mut self, mirror: KafkaMirror) {
+        if self
+            .mirrors
+            .get(&mirror.name_any())
+            .is_none_or(|known| version_of(&**known) <= version_of(&mirror))
+        {
+            self.mirrors.insert(mirror.name_any(), Arc::new(mirror));
+        }
+    }
+
+    /// A KafkaUser as it is now.
+    fn apply_user(&mut self, mut user: KafkaUser) {
+        // What a user may do and use is the brokers' business, and thousands of users are kept.
+        let spec = &mut user.spec;
+        (spec.authorization, spec.quotas) = (None, None);
+        spec.quotas_by_client.clear();
+        user.managed_fields_mut().clear();
+        self.users.insert(user.name_any(), Arc::new(user));
+    }
+
+    /// Whether clients come from outside the Kubernetes cluster: the operator leads them to pods itself.
+    fn is_reached_from_outside(&self) -> bool {
+        let listeners = self.cluster.iter().flat_map(|cluster| cluster.spec.listeners.iter().flatten());
+        listeners.into_iter().any(|listener| listener.kind != ListenerType::Internal)
+    }
+}
+
+/// One cluster.
+pub struct Handle {
+    /// Namespace and name of the KafkaCluster.
+    pub name: ObjectName,
+    state: Mutex<State>,
+    /// Wakes the task that looks after the cluster's objects.
+    pub wake_objects: Notify,
+    /// Wakes the task that looks after topics and partitions.
+    pub wake_partitions: Notify,
+    /// Wakes the task that looks after users.
+    pub wake_users: Notify,
+    /// Wakes the task that looks after mirrors.
+    pub wake_mirrors: Notify,
+    /// Wakes the task that keeps copies.
+    pub wake_copies: Notify,
+    /// Wakes the task that tells brokers the ranges of nodes.
+    pub wake_node_ranges: Notify,
+}
+
+impl Handle {
+    fn new(name: ObjectName) -> Self {
+        let state = State {
+            cluster: None,
+            owned: BTreeMap::new(),
+            users: BTreeMap::new(),
+            mirrors: BTreeMap::new(),
+            had_mirrors: false,
+            secrets: BTreeMap::new(),
+            deletions: Deletions::default(),
+            controller: Controller::new(&name.1),
+            objects: Objects::default(),
+            brokers: Brokers::default(),
+            copies: Ledger::default(),
+            shared_nodes: None,
+            node_ranges: None,
+            planned: false,
+            closed: false,
+        };
+        Self {
+            name,
+            state: Mutex::new(state),
+            wake_objects: Notify::new(),
+            wake_partitions: Notify::new(),
+            wake_users: Notify::new(),
+            wake_mirrors: Notify::new(),
+            wake_copies: Notify::new(),
+            wake_node_ranges: Notify::new(),
+        }
+    }
+
+    /// Whether nothing is left of the cluster.
+    pub fn is_closed(&self) -> bool {
+        self.state().closed
+    }
+
+    /// The state, to read or to change; not to be held while waiting for anything.
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        // A panic elsewhere left plain data, which the watches go on correcting.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// All clusters.
+pub struct Clusters {
+    /// Topics and users that are in other namespaces than their clusters.
+    pub delegates: DelegateRegistry,
+    handles: Mutex<HashMap<ObjectName, Arc<Handle>>>,
+    clock: Clock,
+    begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
+}
+
+/// Which tasks a change concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wake {
+    Objects,
+    Partitions,
+    Both,
+    Users,
+    ObjectsAndUsers,
+    Mirrors,
+    PartitionsAndNodeRanges,
+    All,
+    Neither,
+}
+
+impl Clusters {
+    /// An empty world; `begin` is called for each cluster that is heard of for the first time.
+    pub fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
+        Self {
+            delegates: DelegateRegistry::default(),
+            handles: Mutex::default(),
+            clock,
+            begin: Box::new(begin),
+        }
+    }
+
+    /// A cluster, if anything is known of it.
+    pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Changes what is known of a cluster, which is made if it is new and forgotten if nothing is left of it, and wakes
+    /// the tasks that have to know.
+    fn change(&self, name: &ObjectName, change: impl FnOnce(&mut State) -> Wake) {
+        // Held throughout, so that no cluster is forgotten while something is added to it.
+        let mut clusters = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handle = clusters.entry(name.clone()).or_insert_with(|| {
+            let handle = Arc::new(Handle::new(name.clone()));
+            (self.begin)(Arc::clone(&handle));
+            handle
+        });
+        let (wake, empty, has_copies) = {
+            let mut state = handle.state();
+            let wake = change(&mut state);
+            let is_over = wake != Wake::Neither && state.is_empty();
+            if is_over {
+                state.controller = Controller::new(&name.1);
+            }
+            // Secrets outlive a cluster, and their watch does not bring them a second time.
+            let empty = is_over && state.secrets.is_empty();
+            state.closed = empty;
+            (wake, empty, std::mem::take(&mut state.copies.has_news))
+        };
+        if empty || has_copies {
+            handle.wake_copies.notify_one();
+        }
+        if empty || matches!(wake, Wake::Objects | Wake::Both | Wake::ObjectsAndUsers | Wake::All) {
+            handle.wake_objects.notify_one();
+        }
+        if empty || matches!(wake, Wake::Partitions | Wake::PartitionsAndNodeRanges | Wake::Both | Wake::All)
+        {
+            handle.wake_partitions.notify_one();
+        }
+        if empty || matches!(wake, Wake::Users | Wake::ObjectsAndUsers | Wake::All) {
+            handle.wake_users.notify_one();
+        }
+        if empty || matches!(wake, Wake::Mirrors | Wake::All) {
+            handle.wake_mirrors.notify_one();
+        }
+        if empty || matches!(wake, Wake::PartitionsAndNodeRanges | Wake::All) {
+            handle.wake_node_ranges.notify_one();
+        }
+        if wake != Wake::Neither {
+            self.delegates.wake(name);
+        }
+        if empty {
+            clusters.remove(name);
+        }
+    }
+
+    /// A change of a KafkaCluster.
+    pub fn cluster(&self, change: Change<KafkaCluster>) {
+        let (name, object) = match change {
+            Change::Applied(object) | Change::Found(object) => {
+                (name_of(&object), Some(Arc::new(object.with_open_requests())))
+            }
+            Change::Deleted(object) => (name_of(&object), None),
+            Change::Missing { name, .. } => (name, None),
+            Change::Listed | Change::Broken => return,
+        };
+        self.change(&name, |state| {
+            state.brokers.set_members_known(object.as_deref().is_some_and(members::are_known));
+            if let Some(cluster) = &object {
+                state.copy_cluster(cluster);
+            }
+            state.copies.has_news |= state.cluster.is_some() != object.is_some();
+            state.set_cluster(object);
+            Wake::All
+        });
+    }
+
+    /// A change of an object of the kind `plural` that a cluster is made of.
+    pub fn owned(&self, plural: &str, change: Change<DynamicObject>) {
+        let deletion = Deletions::of(&change);
+        let Some((cluster, name, object)) = sort(change, cluster_label) else { return };
+        self.change(&cluster, |state| {
+            state.deletions.note(deletion);
+            state.copies.see(plural, &name, object.as_ref().map(|object| &object.metadata));
+            let key = (plural.to_owned(), name);
+            match object {
+                Some(object) => state.owned.insert(key, Arc::new(object)),
+                None => state.owned.remove(&key),
+            };
+            Wake::Objects
+        });
+    }
+
+    /// A change of a KafkaUser.
+    pub fn user(&self, change: Change<KafkaUser>) {
+        let Some(change) = self.delegates.sort_out(change) else { return };
+        let Some((cluster, name, user)) = sort(change, |user| Some(user.cluster_name().to_owned())) else {
+            return;
+        };
+        self.change(&cluster, |state| {
+            state.copy_user(&name, user.as_ref());
+            match user {
+                Some(user) => state.apply_user(user),
+                None => drop(state.users.remove(&name)),
+            }
+            Wake::Users
+        });
+    }
+
+    /// A change of a KafkaMirror. One of its status alone wakes no task.
+    pub fn mirror(&self, change: Change<KafkaMirror>) {
+        let Some((cluster, name, mirror)) = sort(change, |mirror| Some(mirror.spec.cluster.clone())) else {
+            return;
+        };
+        self.change(&cluster, |state| {
+            let wish = |one: &KafkaMirror| (one.uid(), one.metadata.generation, one.annotations().clone());
+            let is_news = state.mirrors.get(&name).map(|known| wish(known)) != mirror.as_ref().map(wish);
+            match mirror {
+                Some(mirror) => state.apply_mirror(mirror),
+                None => drop(state.mirrors.remove(&name)),
+            }
+            match std::mem::replace(&mut state.had_mirrors, true) {
+                // Brokers get further rights.
+                false => Wake::All,
+                true if is_news => Wake::Mirrors,
+                true => Wake::Neither,
+            }
+        });
+    }
+
+    /// A change of a Secret that the operator made. The content is not kept.
+    pub fn secret(&self, change: Change<PartialObjectMeta<Secret>>) {
+        let deletion = Deletions::of(&change);
+        let Some((cluster, name, secret)) = sort(change, cluster_label) else { return };
+        self.change(&cluster, |state| {
+            state.deletions.note(deletion);
+            state.copies.see("secrets", &name, secret.as_ref().map(|secret| &secret.metadata));
+            let known = secret.map(|secret| Known::of(&secret.metadata));
+            let before = match known.clone() {
+                Some(known) => state.secrets.insert(name, known),
+                None => state.secrets.remove(&name),
+            };
+            let is_users = known.iter().chain(&before).all(|known| known.component == Component::User.name());
+            match () {
+                // This process made it so.
+                () if known == before => Wake::Neither,
+                () if is_users => Wake::Users,
+                () => Wake::ObjectsAndUsers,
+            }
+        });
+        // What this process has made, such as a renewed certificate, is to reach other namespaces, too.
+        self.delegates.wake(&cluster);
+    }
+
+    /// A change of a KafkaTopic.
+    pub fn topic(&self, change: Change<KafkaTopic>) {
+        let Some(change) = self.delegates.sort_out(change) else { return };
+        let removal =
+            if matches!(change, Change::Deleted(_)) { Removal::Seen } else { Removal::FoundMissing };
+        let Some((cluster, name, topic)) = sort(change, |topic| Some(topic.cluster_name().to_owned())) else {
+            return;
+        };
+        self.change(&cluster, |state| {
+            state.copy_topic(&name, topic.as_ref());
+            match topic {
+                Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
+                // Without a KafkaCluster it cannot be put away: its records are kept as those of a missing one.
+                None if state.cluster.is_none() => {
+                    state.controller.remove_topic(&name, Removal::FoundMissing)
+                }
+                None => state.controller.remove_topic(&name, removal),
+            }
+            Wake::Partitions
+        });
+    }
+
+    /// A change of a KafkaPartitions object.
+    pub fn chunk(&self, change: Change<KafkaPartitions>) {
+        let version = if let Change::Deleted(object) = &change { object.resource_version() } else { None };
+        let deletion = Deletions::of(&change);
+        let Some((cluster, name, chunk)) = sort(change, |chunk| Some(chunk.spec.cluster.clone())) else {
+            return;
+        };
+        self.change(&cluster, |state| {
+            state.deletions.note(deletion);
+            if name == members::object_name(&cluster.1) {
+                state.copies.see("kafkapartitions", &name, chunk.as_ref().map(|chunk| &chunk.metadata));
+                state.brokers.apply_members(chunk.as_ref());
+                let ranges =
+                    |members: &KafkaPartitions| members.annotations().get(names::NODE_RANGES).cloned();
+                state.node_ranges = chunk.as_ref().map(|members| ranges(members).unwrap_or_default());
+                return Wake::PartitionsAndNodeRanges;
+            }
+            match chunk {
+                Some(chunk) => state.apply_chunk(chunk),
+                None => state.remove_chunk(&cluster.1, &name, version.as_deref()),
+            }
+            Wake::Partitions
+        });
+    }
+
+    /// A change of a broker's Lease. A renewal wakes no task.
+    pub fn lease(&self, change: Change<Lease>) {
+        if matches!(change, Change::Broken) {
+            return self.leases_broken();
+        }
+        let (now, live) = (self.clock.now(), matches!(change, Change::Applied(_)));
+        let Some((cluster, name, lease)) = sort(change, cluster_label) else { return };
+        self.change(&cluster, |state| {
+            state.copies.see("leases", &name, lease.as_ref().map(|lease| &lease.metadata));
+            let news = match lease {
+                Some(lease) => state.brokers.apply_lease(&cluster.1, &lease, live, now),
+                None => state.brokers.remove_lease(&cluster.1, &name),
+            };
+            if news { Wake::Partitions } else { Wake::Neither }
+        });
+    }
+
+    /// The watch of Leases is broken: what is known of them is old.
+    fn leases_broken(&self) {
+        let now = self.clock.now();
+        for handle in self.handles.lock().unwrap_or_else(PoisonError::into_inner).values() {
+            handle.state().brokers.watch_broken(now);
+            handle.wake_partitions.notify_one();
+        }
+    }
+
+    /// A change of a broker's pod.
+    pub fn pod(&self, change: Change<Pod>) {
+        let now = self.clock.now();
+        let Some((cluster, name, pod)) = sort(change, cluster_label) else { return };
+        self.change(&cluster, |state| {
+            let news = match pod {
+                Some(pod) => state.brokers.apply_pod(&cluster.1, &pod, now),
+                None => state.brokers.remove_pod(&cluster.1, &name, now),
+            };
+            match (news, state.is_reached_from_outside()) {
+                (true, true) => Wake::Both,
+                (true, false) => Wake::Partitions,
+                (false, true) => Wake::Objects,
+                (false, false) => Wake::Neither,
+            }
+        });
+    }
+}
+
+/// Which cluster a change of an object concerns, the object's name, and what it is now.
+fn sort<K: Resource>(
+    change: Change<K>,
+    cluster_of: fn(&K) -> Option<String>,
+) -> Option<(ObjectName, String, Option<K>)> {
+    let cluster = |object: &K| Some((object.namespace().unwrap_or_default(), cluster_of(object)?));
+    match change {
+        Change::Applied(object) | Change::Found(object) => {
+            Some((cluster(&object)?, object.name_any(), Some(object)))
+        }
+        Change::Deleted(object) => Some((cluster(&object)?, object.name_any(), None)),
+        Change::Missing { name, cluster } => Some((cluster, name.1, None)),
+        Change::Listed | Change::Broken => None,
+    }
+}
+
+/// The KafkaCluster that an object's label names.
+pub fn cluster_label<K: Resource>(object: &K) -> Option<String> {
+    object.labels().get(milena_crds::names::CLUSTER).cloned()
+}
+
+#[cfg(test)]
+mod tests;

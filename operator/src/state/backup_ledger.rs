@@ -1,0 +1,335 @@
+//! What is kept where, what is still to be written, and which objects are to outlive their definitions. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt as _;
+use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
+
+use super::{State, backup_format};
+use crate::hash::fnv1a;
+use crate::ownership::{is_given_by_operator, is_optional_part};
+use crate::secrets::Component;
+
+/// A Secret takes no further copy beyond so many bytes: each change writes all of it.
+const FULL: usize = 128 * 1024;
+
+/// Copies by key: new texts, or none for those that go.
+pub type Changes = BTreeMap<String, Option<String>>;
+
+/// Plural of the kind, and name.
+pub type Name = (String, String);
+
+/// The copies of one cluster's objects.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// This replica writes them: before, nothing is noted.
+    is_open: bool,
+    kept: BTreeMap<String, Kept>,
+    due: Changes,
+    /// Keys that a watch has shown between [`Ledger::open`] and [`Ledger::note_listed`]: the list may be older.
+    watched: Option<BTreeSet<String>>,
+    owned: BTreeMap<Name, Owned>,
+    /// There may be something to do.
+    pub has_news: bool,
+    /// This process has seen the KafkaCluster, and has not dropped its copies since.
+    pub had_cluster: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Kept {
+    /// Number of the Secret.
+    secret: u32,
+    /// None while a write is under way or has failed: what stands there is not known.
+    hash: Option<u64>,
+    bytes: usize,
+}
+
+/// An object that others made for the cluster or for one of its users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owned {
+    /// With what it goes.
+    pub part: Part,
+    /// The uids of its owners.
+    pub owners: Vec<String>,
+}
+
+/// With what an object goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// With the KafkaCluster and its copies.
+    Ordinary,
+    /// The authority and the credentials: the same where the volumes go, else with nothing.
+    Lasting,
+    /// The object that names the members: with the KafkaCluster alone.
+    Members,
+    /// What a KafkaUser logs in with: with that one.
+    Users,
+}
+
+impl Owned {
+    /// None where it is not known to be the cluster's.
+    fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
+        let owners = metadata.owner_references.as_deref().unwrap_or_default();
+        // Kubernetes copies the labels of a Service to its own EndpointSlices, which stay that Service's.
+        let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_given_by_operator(one));
+        if is_anothers || !owners.iter().any(is_given_by_operator) && !is_optional_part(plural, metadata) {
+            return None;
+        }
+        let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
+        let component = Component::ALL.into_iter().find(|one| label.is_some_and(|label| label == one.name()));
+        let part = match (plural, component) {
+            ("secrets", Some(Component::User)) => Part::Users,
+            ("secrets", Some(component)) if component.is_lasting() => Part::Lasting,
+            ("kafkapartitions", _) => Part::Members,
+            _ => Part::Ordinary,
+        };
+        Some(Self { part, owners: owners.iter().map(|owner| owner.uid.clone()).collect() })
+    }
+}
+
+impl Ledger {
+    /// From now on this replica writes; these copies are there, each in the Secret of that number.
+    pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
+        let kept = |(secret, key, text): (u32, String, String)| {
+            (key, Kept { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
+        };
+        (self.is_open, self.kept, self.due) = (true, there.into_iter().map(kept).collect(), Changes::new());
+        self.watched = Some(BTreeSet::new());
+    }
+
+    /// Another replica writes, or there is nothing to write to.
+    pub fn close(&mut self) {
+        (self.is_open, self.kept, self.due) = (false, BTreeMap::new(), Changes::new());
+        self.watched = None;
+    }
+
+    /// Whether this replica writes.
+    pub fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// An object as it is; no text where it is gone.
+    pub fn note(&mut self, key: String, text: Option<String>) {
+        if !self.is_open {
+            return;
+        }
+        if let Some(watched) = &mut self.watched {
+            watched.insert(key.clone());
+        }
+        let hash = text.as_ref().map(|text| Some(fnv1a(text.as_bytes())));
+        if self.kept.get(&key).map(|kept| kept.hash) == hash {
+            self.due.remove(&key);
+        } else {
+            self.due.insert(key, text);
+            self.has_news = true;
+        }
+    }
+
+    /// All objects but `unlisted`, as a list has shown them since the opening; copies of others go. What a watch has shown
+    /// meanwhile stays.
+    pub fn note_listed(&mut self, mut listed: Changes, unlisted: &str) {
+        let watched = self.watched.take().unwrap_or_default();
+        for key in self.kept.keys().filter(|key| *key != unlisted) {
+            listed.entry(key.clone()).or_default();
+        }
+        for (key, text) in listed.into_iter().filter(|(key, _)| !watched.contains(key)) {
+            self.note(key, text);
+        }
+    }
+
+    /// Whether something is to be written.
+    pub fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// What is to be written now, by Secret. A copy stays where it is, and a new one goes where there is room.
+    pub fn take(&mut self) -> BTreeMap<u32, Changes> {
+        let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();
+        for kept in self.kept.values() {
+            *bytes.entry(kept.secret).or_default() += kept.bytes;
+        }
+        let mut writes: BTreeMap<u32, Changes> = BTreeMap::new();
+        for (key, text) in std::mem::take(&mut self.due) {
+            let known = self.kept.get(&key).map(|kept| kept.secret);
+            let first_free = || (0..).find(|number| bytes.get(number).is_none_or(|used| *used < FULL));
+            let Some(secret) = known.or_else(first_free) else { continue };
+            let size = text.as_ref().map_or(0, String::len);
+            if known.is_none() {
+                *bytes.entry(secret).or_default() += size;
+            }
+            self.kept.entry(key.clone()).or_insert(Kept { secret, hash: None, bytes: size }).hash = None;
+            writes.entry(secret).or_default().insert(key, text);
+        }
+        writes
+    }
+
+    /// That was written.
+    pub fn wrote(&mut self, secret: u32, changes: Changes) {
+        for (key, text) in changes {
+            if self.due.get(&key) == Some(&text) {
+                self.due.remove(&key);
+            }
+            match text {
+                Some(text) => {
+                    let kept = Kept { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() };
+                    self.kept.insert(key, kept);
+                }
+                None => drop(self.kept.remove(&key)),
+            }
+        }
+    }
+
+    /// That could not be written: it is tried again, where nothing newer has come since.
+    pub fn failed(&mut self, changes: Changes) {
+        for (key, text) in changes {
+            self.due.entry(key).or_insert(text);
+        }
+    }
+
+    /// An object that belongs to the cluster or to a user, as it is; nothing where it is gone.
+    pub fn see(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
+        let key = (plural.to_owned(), name.to_owned());
+        let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
+        match owned {
+            Some(owned) if self.owned.get(&key) == Some(&owned) => {}
+            Some(owned) => {
+                self.owned.insert(key, owned);
+                self.has_news = true;
+            }
+            None => drop(self.owned.remove(&key)),
+        }
+    }
+
+    /// Whether the object of that uid is an owner of a StatefulSet.
+    pub fn owns_brokers(&self, uid: &str) -> bool {
+        let mut sets = self.owned.iter().filter(|((plural, _), _)| plural == "statefulsets");
+        sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
+    }
+
+    /// All of those.
+    pub fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
+        self.owned.iter()
+    }
+}
+
+impl State {
+    /// Notes a KafkaTopic, or that it is gone.
+    pub fn copy_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
+        if self.copies.is_open() {
+            self.copies.note(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
+        }
+    }
+
+    /// Notes a KafkaUser, or that it is gone.
+    pub fn copy_user(&mut self, name: &str, user: Option<&KafkaUser>) {
+        if self.copies.is_open() {
+            self.copies.note(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
+        }
+    }
+
+    /// Notes the KafkaCluster.
+    pub fn copy_cluster(&mut self, cluster: &KafkaCluster) {
+        self.copies.had_cluster = true;
+        if self.copies.is_open() {
+            self.copies.note(
+                backup_format::key("kafkaclusters", &cluster.name_any()),
+                Some(backup_format::of_cluster(cluster)),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changes(all: &[(&str, Option<&str>)]) -> Changes {
+        all.iter().map(|(key, text)| ((*key).to_owned(), text.map(str::to_owned))).collect()
+    }
+
+    #[test]
+    fn what_another_controller_owns_is_not_the_clusters() {
+        let mut ledger = Ledger::default();
+        for (version, kind) in [("v1", "Service"), ("milena.dev/v1alpha1", "KafkaCluster")] {
+            let owner = serde_json::json!({ "apiVersion": version, "kind": kind, "name": "demo", "uid": "1", "controller": true });
+            let metadata = serde_json::from_value(serde_json::json!({ "ownerReferences": [owner] })).unwrap();
+            ledger.see("endpointslices", kind, Some(&metadata));
+        }
+        assert_eq!(ledger.owned().map(|(name, _)| name.1.as_str()).collect::<Vec<_>>(), ["KafkaCluster"]);
+    }
+
+    #[test]
+    fn what_is_kept_is_written_once() {
+        let mut ledger = Ledger::default();
+        ledger.note("a".to_owned(), Some("1".to_owned()));
+        assert!(ledger.take().is_empty(), "another replica writes");
+        ledger.open([(1, "a".to_owned(), "1".to_owned()), (0, "gone".to_owned(), "x".to_owned())]);
+        ledger.note("a".to_owned(), Some("1".to_owned()));
+        assert!(!ledger.has_news);
+        ledger.note("a".to_owned(), Some("2".to_owned()));
+        ledger.note("b".to_owned(), Some("1".to_owned()));
+        assert!(ledger.has_news);
+        ledger.note_listed(Changes::new(), "cluster");
+        let writes = ledger.take();
+        assert_eq!(writes[&0], changes(&[("b", Some("1")), ("gone", None)]));
+        assert_eq!(writes[&1], changes(&[("a", Some("2"))]), "it stays where it is");
+        ledger.failed(writes[&0].clone());
+        ledger.wrote(1, writes[&1].clone());
+        assert_eq!(ledger.take(), [(0, writes[&0].clone())].into());
+        ledger.wrote(0, writes[&0].clone());
+        ledger.note("gone".to_owned(), None);
+        assert!(ledger.take().is_empty());
+    }
+
+    #[test]
+    fn what_came_since_a_write_that_failed_counts() {
+        let mut ledger = Ledger::default();
+        ledger.open([]);
+        ledger.note("a".to_owned(), Some("1".to_owned()));
+        let first = ledger.take().remove(&0).unwrap();
+        ledger.note("a".to_owned(), Some("2".to_owned()));
+        ledger.failed(first);
+        assert_eq!(ledger.take()[&0], changes(&[("a", Some("2"))]));
+    }
+
+    #[test]
+    fn what_changes_while_its_copy_is_written_is_written_next() {
+        let mut ledger = Ledger::default();
+        ledger.open([(0, "back".to_owned(), "1".to_owned())]);
+        ledger.note_listed(
+            changes(&[("back", Some("2")), ("deleted", Some("1")), ("same", Some("1"))]),
+            "cluster",
+        );
+        let first = ledger.take().remove(&0).unwrap();
+        let meanwhile = changes(&[("back", Some("1")), ("deleted", None), ("same", Some("1"))]);
+        meanwhile.into_iter().for_each(|(key, text)| ledger.note(key, text));
+        ledger.wrote(0, first);
+        assert_eq!(ledger.take()[&0], changes(&[("back", Some("1")), ("deleted", None)]));
+    }
+
+    #[test]
+    fn a_list_takes_back_nothing_that_a_watch_has_shown() {
+        let mut ledger = Ledger::default();
+        ledger.open(["anew", "cluster"].map(|key| (0, key.to_owned(), "1".to_owned())));
+        let meanwhile = changes(&[("anew", Some("1")), ("deleted", None), ("edited", Some("2"))]);
+        meanwhile.into_iter().for_each(|(key, text)| ledger.note(key, text));
+        ledger.note_listed(
+            changes(&[("deleted", Some("1")), ("edited", Some("1")), ("other", Some("1"))]),
+            "cluster",
+        );
+        assert_eq!(ledger.take()[&0], changes(&[("edited", Some("2")), ("other", Some("1"))]));
+    }
+
+    #[test]
+    fn a_secret_takes_no_more_than_it_can() {
+        let mut ledger = Ledger::default();
+        ledger.open([]);
+        for number in 0..1000 {
+            ledger.note(format!("{number:04}"), Some("x".repeat(1000)));
+        }
+        let writes = ledger.take();
+        assert_eq!(writes.values().map(BTreeMap::len).sum::<usize>(), 1000);
+        assert!(writes.len() > 5 && writes.values().all(|some| some.len() * 1000 < FULL + 2000));
+    }
+}

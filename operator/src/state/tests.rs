@@ -1,0 +1,230 @@
+//! What is known of clusters, as watches bring it.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::{Value, json};
+
+use super::*;
+
+const CLUSTER: &str = "demo";
+
+fn clusters() -> (Clusters, Arc<AtomicUsize>) {
+    let begun = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&begun);
+    let clusters = Clusters::new(Clock::start(), move |_| {
+        count.fetch_add(1, Ordering::SeqCst);
+    });
+    (clusters, begun)
+}
+
+fn object<K: serde::de::DeserializeOwned>(kind: &str, name: &str, version: u32, spec: Value) -> K {
+    let metadata = json!({
+        "name": name, "namespace": "ns", "uid": format!("00000000-0000-0000-0000-{version:012}"),
+        "resourceVersion": version.to_string(),
+    });
+    serde_json::from_value(json!({
+        "apiVersion": "milena.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec,
+    }))
+    .unwrap()
+}
+
+fn cluster() -> KafkaCluster {
+    object("KafkaCluster", CLUSTER, 1, json!({ "brokers": 1, "storage": { "size": "1Gi" } }))
+}
+
+fn topic(name: &str, version: u32) -> KafkaTopic {
+    object("KafkaTopic", name, version, json!({ "cluster": CLUSTER, "partitions": 1 }))
+}
+
+fn known(clusters: &Clusters) -> Option<Arc<Handle>> {
+    clusters.handles.lock().unwrap().get(&("ns".to_owned(), CLUSTER.to_owned())).cloned()
+}
+
+#[test]
+fn a_cluster_is_known_as_long_as_anything_speaks_of_it() {
+    let (clusters, begun) = clusters();
+    clusters.topic(Change::Found(topic("early", 2)));
+    let handle = known(&clusters).unwrap();
+    assert!(handle.state().cluster.is_none());
+    clusters.cluster(Change::Applied(cluster()));
+    assert!(handle.state().cluster.is_some(), "it is the same one");
+    assert_eq!(begun.load(Ordering::SeqCst), 1);
+    clusters.cluster(Change::Deleted(cluster()));
+    assert!(!handle.is_closed(), "its topic is left");
+    clusters.topic(Change::Deleted(topic("early", 2)));
+    assert!(handle.is_closed() && known(&clusters).is_none());
+    clusters.cluster(Change::Applied(cluster()));
+    assert_eq!(begun.load(Ordering::SeqCst), 2, "under its name another one begins");
+}
+
+#[test]
+fn an_older_version_of_partitions_is_passed_over() {
+    let (clusters, _) = clusters();
+    clusters.cluster(Change::Applied(cluster()));
+    let chunk = |version| -> KafkaPartitions {
+        object("KafkaPartitions", "demo-0", version, json!({ "cluster": CLUSTER }))
+    };
+    clusters.chunk(Change::Applied(chunk(7)));
+    clusters.chunk(Change::Applied(chunk(5)));
+    let version = || known(&clusters).unwrap().state().objects.version(0);
+    assert_eq!(version().as_deref(), Some("7"));
+    clusters.chunk(Change::Deleted(chunk(6)));
+    assert_eq!(version().as_deref(), Some("7"), "what was made anew since is not gone");
+    clusters.chunk(Change::Deleted(chunk(8)));
+    assert_eq!(version(), None);
+}
+
+#[test]
+fn a_write_is_tested_against_the_version_that_was_decided_on() {
+    let (clusters, _) = clusters();
+    clusters.cluster(Change::Applied(cluster()));
+    clusters.topic(Change::Applied(topic("sample", 2)));
+    let chunk = |version, isr: &str| -> KafkaPartitions {
+        let state = format!("replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch={version} isr={isr} elr=");
+        let key = "00000000-0000-0000-0000-000000000002/0";
+        object(
+            "KafkaPartitions",
+            "demo-0",
+            version,
+            json!({ "cluster": CLUSTER, "partitions": { key: state } }),
+        )
+    };
+    clusters.chunk(Change::Applied(chunk(7, "0.9f2c41d7-0,1.11d09ac2-0")));
+    clusters.topic(Change::Deleted(topic("sample", 2)));
+    let handle = known(&clusters).unwrap();
+    let (plan, versions) = handle.state().plan("2026-01-01T00:00:00Z".parse().unwrap());
+    // Before the plan is carried out, the leader's change of the ISR is seen.
+    clusters.chunk(Change::Applied(chunk(9, "0.9f2c41d7-0")));
+    assert_eq!(plan.chunks.len(), 1);
+    assert_eq!(versions, [Some("7".to_owned())], "over version 9 it would take the change back");
+    assert_eq!(handle.state().objects.version(0).as_deref(), Some("9"));
+}
+
+#[test]
+fn partitions_of_an_earlier_cluster_are_not_taken_over() {
+    let (clusters, _) = clusters();
+    clusters.cluster(Change::Applied(cluster()));
+    let mut old: KafkaPartitions = object("KafkaPartitions", "demo-0", 3, json!({ "cluster": CLUSTER }));
+    old.metadata.owner_references = Some(vec![crate::api::owner(CLUSTER, "another-uid")]);
+    clusters.chunk(Change::Applied(old));
+    assert_eq!(known(&clusters).unwrap().state().objects.version(0), None);
+}
+
+#[test]
+fn records_of_a_topic_that_went_with_its_cluster_wait_for_a_restore() {
+    for cluster_goes_first in [true, false] {
+        let (clusters, _) = clusters();
+        let key = "00000000-0000-0000-0000-000000000002/0";
+        let chunk = |version| -> KafkaPartitions {
+            let state = "replicas=0 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-0 elr=";
+            object(
+                "KafkaPartitions",
+                "demo-0",
+                version,
+                json!({ "cluster": CLUSTER, "partitions": { key: state } }),
+            )
+        };
+        clusters.cluster(Change::Applied(cluster()));
+        clusters.topic(Change::Applied(topic("stays", 9)));
+        clusters.topic(Change::Applied(topic("sample", 2)));
+        clusters.chunk(Change::Applied(chunk(3)));
+        if cluster_goes_first {
+            clusters.cluster(Change::Deleted(cluster()));
+            clusters.topic(Change::Deleted(topic("sample", 2)));
+        } else {
+            // A namespace goes in any order, and partitions come back before their topics.
+            clusters.topic(Change::Deleted(topic("sample", 2)));
+            clusters.cluster(Change::Deleted(cluster()));
+            clusters.chunk(Change::Deleted(chunk(4)));
+            let mut copy = chunk(5);
+            copy.annotations_mut().insert(milena_crds::names::OWN_UID.to_owned(), "earlier".to_owned());
+            clusters.chunk(Change::Applied(copy));
+        }
+        clusters.cluster(Change::Applied(cluster()));
+        let (plan, _) = known(&clusters).unwrap().state().plan("2026-01-01T00:00:00Z".parse().unwrap());
+        assert!(plan.chunks[0].spec.partitions.contains_key(key) && plan.chunks[0].spec.deleted.is_empty());
+    }
+}
+
+/// The same object after another write.
+fn at<K: Resource + Clone>(object: &K, version: u32) -> K {
+    let mut later = object.clone();
+    later.meta_mut().resource_version = Some(version.to_string());
+    later
+}
+
+/// An answer of version 5 comes after what the watch has shown of an object of version 1.
+fn answers_give_way<K: Resource + Clone>(
+    mut first: K,
+    show: fn(&Clusters, Change<K>),
+    answer: fn(&mut State, K),
+    version: fn(&State) -> Option<String>,
+) {
+    first.labels_mut().insert(names::CLUSTER.to_owned(), CLUSTER.to_owned());
+    let mut anew = at(&first, 8);
+    anew.meta_mut().uid = Some("another".to_owned());
+    let deleted = || Change::Deleted(at(&first, 6));
+    let cases = [
+        ("nothing", vec![], Some("5")),
+        ("an edit", vec![Change::Applied(at(&first, 6))], Some("6")),
+        ("its deletion", vec![deleted()], None),
+        ("another of its name", vec![deleted(), Change::Applied(anew)], Some("8")),
+    ];
+    for (what, changes, expected) in cases {
+        let (clusters, _) = clusters();
+        clusters.topic(Change::Applied(topic("keeps-the-cluster-known", 2)));
+        show(&clusters, Change::Applied(first.clone()));
+        changes.into_iter().for_each(|change| show(&clusters, change));
+        let handle = known(&clusters).unwrap();
+        answer(&mut handle.state(), at(&first, 5));
+        assert_eq!(version(&handle.state()).as_deref(), expected, "after {what}");
+    }
+}
+
+#[test]
+fn a_late_answer_takes_back_nothing_that_a_watch_has_shown() {
+    for answer in [State::take_cluster_answer, State::take_status_answer] {
+        answers_give_way(cluster(), Clusters::cluster, answer, |state| {
+            state.cluster.as_ref()?.resource_version()
+        });
+    }
+    let user = object("KafkaUser", "bob", 1, json!({ "cluster": CLUSTER }));
+    answers_give_way(user, Clusters::user, State::take_user_answer, |state| {
+        state.users.get("bob")?.resource_version()
+    });
+    answers_give_way(
+        object("Service", "demo", 1, json!({})),
+        |clusters, change| clusters.owned("services", change),
+        |state, answer| state.take_owned_answer(("services".to_owned(), "demo".to_owned()), answer),
+        |state| state.owned.values().next()?.resource_version(),
+    );
+    answers_give_way(
+        object("Secret", "bob", 1, json!({})),
+        Clusters::secret,
+        |state, answer| state.take_secret_answer("bob".to_owned(), Known::of(&answer.metadata)),
+        |state| Some(state.secrets.get("bob")?.version.clone()),
+    );
+}
+
+#[test]
+fn a_late_answer_does_not_bring_partitions_back() {
+    let (clusters, _) = clusters();
+    clusters.cluster(Change::Applied(cluster()));
+    let handle = known(&clusters).unwrap();
+    let chunk: KafkaPartitions = object("KafkaPartitions", "demo-0", 2, json!({ "cluster": CLUSTER }));
+    clusters.chunk(Change::Deleted(at(&chunk, 6)));
+    handle.state().take_chunk_answer(at(&chunk, 5));
+    assert_eq!(handle.state().objects.version(0), None);
+}
+
+#[test]
+fn a_secret_that_has_only_lost_its_label_is_known_by_an_answer() {
+    let (clusters, _) = clusters();
+    clusters.cluster(Change::Applied(cluster()));
+    let mut secret: PartialObjectMeta<Secret> = object("Secret", "bob", 6, json!({}));
+    secret.labels_mut().insert(names::CLUSTER.to_owned(), CLUSTER.to_owned());
+    clusters.secret(Change::Deleted(secret.clone()));
+    let handle = known(&clusters).unwrap();
+    handle.state().take_secret_answer("bob".to_owned(), Known::of(&secret.metadata));
+    assert!(handle.state().secrets.contains_key("bob"), "or its user's entry would be written without end");
+}

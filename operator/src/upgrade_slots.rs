@@ -1,0 +1,58 @@
+//! Which of the operator's clusters take a new image just now. A cluster needs its turn for each restart, so a new operator has
+//! nothing to learn from the last one.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The clusters that have their turn; a clone is the same thing.
+#[derive(Clone, Debug, Default)]
+pub struct UpgradeSlots(Arc<Mutex<BTreeSet<String>>>);
+
+/// One cluster's turn, until it is dropped.
+#[derive(Debug)]
+pub struct UpgradeSlot {
+    slots: UpgradeSlots,
+    cluster: String,
+}
+
+impl UpgradeSlots {
+    /// A turn for the cluster, if fewer than `most` have one.
+    ///
+    /// # Errors
+    /// The clusters that have theirs.
+    pub fn take(&self, cluster: String, most: u32) -> Result<UpgradeSlot, Vec<String>> {
+        let mut all = self.lock();
+        if u32::try_from(all.len()).unwrap_or(u32::MAX) >= most {
+            return Err(all.iter().cloned().collect());
+        }
+        all.insert(cluster.clone());
+        Ok(UpgradeSlot { slots: self.clone(), cluster })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for UpgradeSlot {
+    fn drop(&mut self) {
+        self.slots.lock().remove(&self.cluster);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cluster_waits_by_its_own_number() {
+        let slots = UpgradeSlots::default();
+        let first = slots.take("a".to_owned(), 1).unwrap();
+        assert_eq!(slots.take("b".to_owned(), 1).unwrap_err(), ["a"]);
+        let second = slots.take("c".to_owned(), 2).unwrap();
+        drop(first);
+        assert_eq!(slots.take("b".to_owned(), 1).unwrap_err(), ["c"]);
+        drop(second);
+        assert!(slots.take("b".to_owned(), 1).is_ok());
+    }
+}

@@ -1,0 +1,119 @@
+//! The Secret with what passwords are checked against: an entry each, written by the operator and by brokers.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use milena_crds::credentials::{UserCredentials, entry_key};
+use milena_crds::{KafkaUser, names};
+use serde_json::json;
+
+use super::decide::has_password;
+use crate::context::Context;
+use crate::error::Error;
+use crate::ownership::Owner;
+use crate::secrets::Secrets;
+
+/// What is known of the entries: from which Secret each was made, and not what is in it.
+#[derive(Debug, Default)]
+pub struct Entries {
+    version: String,
+    /// None: a broker wrote it.
+    made_from: HashMap<String, Option<String>>,
+}
+
+/// Reads them; the Secret is made if there is none.
+pub async fn load(context: &Context, cluster: &Owner) -> Result<Entries, Error> {
+    let secrets = Secrets::new(context, &cluster.namespace);
+    let name = names::credentials_secret(&cluster.cluster);
+    match secrets.get(&name).await? {
+        Some(secret) => Ok(Entries::read(&secret)),
+        None => {
+            secrets.create_credentials(cluster).await?;
+            Ok(Entries::default())
+        }
+    }
+}
+
+impl Entries {
+    fn read(secret: &Secret) -> Self {
+        let entry = |(key, bytes): (&String, &ByteString)| {
+            let entry: Option<UserCredentials> = serde_json::from_slice(&bytes.0).ok();
+            (key.clone(), entry.and_then(|entry| entry.secret))
+        };
+        Self {
+            version: secret.resource_version().unwrap_or_default(),
+            made_from: secret.data.iter().flatten().map(entry).collect(),
+        }
+    }
+
+    /// The version of the Secret.
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
+    /// The Secret, with its version, that the entry of a user was made from.
+    pub fn secret_of(&self, user: &str) -> Option<&str> {
+        self.made_from.get(&entry_key(user)?)?.as_deref()
+    }
+
+    /// Keys of entries that the operator made for users who have no password any more. Those of brokers are none of its business.
+    pub fn stale(&self, users: &[Arc<KafkaUser>]) -> Vec<String> {
+        let users = users.iter().filter(|user| has_password(user));
+        let wanted: HashSet<String> = users.filter_map(|user| entry_key(&user.user_name())).collect();
+        let made = self.made_from.iter().filter(|(_, made_from)| made_from.is_some());
+        made.map(|(key, _)| key).filter(|key| !wanted.contains(*key)).cloned().collect()
+    }
+
+    /// Writes entries, all with one change; those without text go.
+    pub async fn write(
+        &mut self,
+        context: &Context,
+        cluster: &Owner,
+        changes: Vec<(String, Option<String>)>,
+    ) -> Result<(), Error> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let bytes = |text: &String| ByteString(text.clone().into_bytes());
+        let data: BTreeMap<&String, Option<ByteString>> =
+            changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
+        let name = names::credentials_secret(&cluster.cluster);
+        let patch = json!({ "data": data });
+        // The new version is not noted: it may have others' changes, so the Secret is read again when the watch shows it.
+        Secrets::new(context, &cluster.namespace).patch(&name, patch).await?;
+        for (key, text) in changes {
+            match text {
+                Some(text) => {
+                    let entry: UserCredentials = serde_json::from_str(&text)?;
+                    self.made_from.insert(key, entry.secret);
+                }
+                None => drop(self.made_from.remove(&key)),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_broker_wrote_is_left_alone() {
+        let entry = |secret: &str| ByteString(format!(r#"{{"user": "x"{secret}}}"#).into_bytes());
+        let ours = entry(r#", "secret": "bob/7""#);
+        let data = [("bob".to_owned(), ours), ("kafka-configs".to_owned(), entry(""))];
+        let entries = Entries::read(&Secret { data: Some(data.into()), ..Secret::default() });
+        assert_eq!((entries.secret_of("bob"), entries.secret_of("kafka-configs")), (Some("bob/7"), None));
+        assert_eq!(entries.stale(&[]), ["bob"]);
+        let bob: KafkaUser = serde_json::from_value(json!({
+            "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaUser", "metadata": {"name": "bob"},
+            "spec": {"cluster": "demo", "authentication": {"type": "scram-sha-512"}},
+        }))
+        .unwrap();
+        assert!(entries.stale(&[Arc::new(bob)]).is_empty());
+    }
+}

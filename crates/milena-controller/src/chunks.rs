@@ -1,16 +1,19 @@
 //! Indexes the KafkaPartitions objects ("chunks") that store partition states, and assigns new partitions to
 //! them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Range;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::Range,
+};
 
-use milena_crds::KafkaPartitionsSpec;
-use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
+use milena_crds::{
+    KafkaPartitionsSpec,
+    partition::{PartitionKey, PartitionState},
+    partitions::{MAX_PARTITIONS_PER_OBJECT, RUN},
+};
 use uuid::Uuid;
 
-use crate::deleted::SoftDeletedTopics;
-use crate::placement::Load;
+use crate::{deleted::SoftDeletedTopics, placement::Load};
 
 /// The KafkaPartitions objects of one cluster, by index.
 ///
@@ -254,12 +257,10 @@ impl ChunkAllocator {
         Self { used }
     }
 
-    /// Splits a topic's new partitions into runs of consecutive partitions, and assigns each run to an
-    /// object.
-    ///
-    /// `last` is the object that holds the topic's last partitions, and their count. That run is extended
-    /// while it has fewer than [`RUN`] partitions and its object has space. Each further run goes to the
-    /// first object with space for all of it.
+    /// Runs for the new partitions of a topic whose last partitions, `last`, lie in one object: the last run goes on
+    /// while it has fewer than [`RUN`] and its object has room, then new runs begin, each in the first object that
+    /// has room for all of it. New runs never go back to an earlier object, so that writing the objects in ascending order
+    /// stores a new topic's partitions in order.
     pub fn assign(&mut self, new: Range<i32>, last: Option<(u32, usize)>) -> Vec<(u32, Range<i32>)> {
         let mut runs = Vec::new();
         let mut next = new.start;
@@ -268,9 +269,10 @@ impl ChunkAllocator {
             let full = length > 0 && length.is_multiple_of(RUN);
             self.place_run(chunk, if full { 0 } else { room }, &mut next, new.end, &mut runs);
         }
+        let mut chunk = 0;
         while next < new.end {
             let wanted = RUN.min(usize::try_from(new.end.saturating_sub(next)).unwrap_or(RUN));
-            let chunk = self.first_with(wanted);
+            chunk = self.first_with(chunk, wanted);
             self.place_run(chunk, wanted, &mut next, new.end, &mut runs);
         }
         runs
@@ -281,7 +283,7 @@ impl ChunkAllocator {
     pub fn assign_together(&mut self, new: Range<i32>) -> Option<Vec<(u32, Range<i32>)>> {
         (new.len() <= MAX_PARTITIONS_PER_OBJECT).then(|| {
             let (mut runs, mut next) = (Vec::new(), new.start);
-            self.place_run(self.first_with(new.len()), new.len(), &mut next, new.end, &mut runs);
+            self.place_run(self.first_with(0, new.len()), new.len(), &mut next, new.end, &mut runs);
             runs
         })
     }
@@ -308,15 +310,8 @@ impl ChunkAllocator {
         MAX_PARTITIONS_PER_OBJECT.saturating_sub(self.used.get(&chunk).copied().unwrap_or_default())
     }
 
-    fn first_with(&self, wanted: usize) -> u32 {
-        let mut next = 0;
-        for chunk in self.used.keys() {
-            if *chunk > next || self.room(next) >= wanted {
-                break;
-            }
-            next = chunk.saturating_add(1);
-        }
-        next
+    fn first_with(&self, from: u32, wanted: usize) -> u32 {
+        (from..u32::MAX).find(|chunk| self.room(*chunk) >= wanted).unwrap_or(u32::MAX)
     }
 }
 

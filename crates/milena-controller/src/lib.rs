@@ -66,4 +66,4 @@ pub use deprecated::{Answer, BalanceStanding, WishesDone};
 pub use disruption::Evictable;
 pub use election_requests::HandledElectionRequest;
 pub use load_balancing::{BalanceStatus, MOVE_REASONS};
-pub use plan::{ChunkWrite, HandledAnnotation, Note, Plan, StatusWrite, Summary};
+pub use plan::{ChunkWrite, HandledAnnotation, Note, PartitionRun, Plan, StatusWrite, Summary};

@@ -1,25 +1,34 @@
 //! Computes the next writes from the controller's state and the changes since the last plan.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_crds::KafkaPartitionsSpec;
-use milena_crds::cluster::MissingTopic;
-use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_crds::topic::KafkaTopicStatus;
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::Time,
+    jiff::{SignedDuration, Timestamp},
+};
+use milena_crds::{
+    KafkaPartitionsSpec,
+    cluster::MissingTopic,
+    partition::{PartitionKey, PartitionState},
+    topic::KafkaTopicStatus,
+};
 use uuid::Uuid;
 
-use crate::broker::Liveness;
-use crate::chunks::Chunks;
-use crate::controller::Controller;
-use crate::deleted::note_deleted;
-use crate::disruption::Evictable;
-use crate::election::{Election, ElectionReason};
-use crate::election_requests::{ElectionRequests, HandledElectionRequest};
-use crate::load_balancing::BalanceStatus;
-use crate::tally::ElectionTally;
-use crate::writes::Writes;
+use crate::{
+    broker::Liveness,
+    chunks::Chunks,
+    controller::Controller,
+    deleted::note_deleted,
+    disruption::Evictable,
+    election::{Election, ElectionReason},
+    election_requests::{ElectionRequests, HandledElectionRequest},
+    load_balancing::BalanceStatus,
+    tally::ElectionTally,
+    writes::Writes,
+};
 
 /// How long the data of a missing topic is kept.
 pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_hours(24);
@@ -33,6 +42,9 @@ const MAX_STUCK: usize = 10;
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
+    /// New partitions of each topic that gets them in more than one object, in partition order. Unless all objects are
+    /// stored atomically, write these objects one at a time, each after [`Controller::remove_runs_after_gaps`].
+    pub runs: Vec<PartitionRun>,
     /// KafkaTopic statuses to write.
     pub topics: Vec<StatusWrite>,
     /// Election request annotations to remove.
@@ -61,6 +73,17 @@ pub struct ChunkWrite {
     pub create: bool,
     /// The complete spec.
     pub spec: KafkaPartitionsSpec,
+}
+
+/// Consecutive new partitions of one topic in one KafkaPartitions object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionRun {
+    /// Number of the object.
+    pub chunk: u32,
+    /// The topic.
+    pub topic_id: Uuid,
+    /// The partitions.
+    pub partitions: Range<i32>,
 }
 
 /// A KafkaTopic status to write. Call [`Controller::status_done`] after the attempt.
@@ -207,11 +230,32 @@ impl Controller {
         }
         self.balance(&chunks, &mut writes);
         self.balance_by_load(&chunks, &mut writes, now);
+        plan.runs = std::mem::take(&mut writes.runs);
         plan.chunks = writes.finish(&self.absent);
         self.chunks = chunks;
         self.count_moves();
         self.evictable = self.find_evictable();
         plan
+    }
+
+    /// Removes new partitions from `write` if the partition before them is neither stored nor part of `write`. A gap in a
+    /// topic's partitions cannot be told from lost state, so it would never be filled. A later plan creates them again.
+    pub fn remove_runs_after_gaps(&self, write: &mut ChunkWrite, runs: &[PartitionRun]) {
+        let ChunkWrite { chunk, spec, .. } = write;
+        for run in runs.iter().filter(|run| run.chunk == *chunk && run.partitions.start > 0) {
+            let key = |partition| PartitionKey { topic_id: run.topic_id, partition }.to_string();
+            let previous = key(run.partitions.start.saturating_sub(1));
+            let mut stored = self.chunks.chunks_of(run.topic_id).filter_map(|chunk| self.chunk(chunk));
+            if spec.partitions.contains_key(&previous)
+                || stored.any(|it| it.partitions.contains_key(&previous))
+            {
+                continue;
+            }
+            for key in run.partitions.clone().map(key) {
+                spec.partitions.remove(&key);
+                spec.held.remove(&key);
+            }
+        }
     }
 
     /// Reports that the write of an object failed or has an unknown outcome, so that its changes are planned

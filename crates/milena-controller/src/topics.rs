@@ -2,25 +2,28 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
-use milena_crds::KafkaTopic;
-use milena_crds::names::{self, check_topic_name};
-use milena_crds::partition::{MAX_REPLICAS, Member, PartitionKey, PartitionState};
-use milena_crds::settings::check_topic_config;
-use milena_crds::topic::{KafkaTopicStatus, MAX_PARTITIONS};
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
+use milena_crds::{
+    KafkaTopic,
+    names::{self, check_topic_name},
+    partition::{MAX_REPLICAS, Member, PartitionKey, PartitionState},
+    settings::check_topic_config,
+    topic::{KafkaTopicStatus, MAX_PARTITIONS},
+};
 use uuid::Uuid;
 
-use crate::broker::Liveness;
-use crate::chunks::{Chunks, StoredPartition};
-use crate::controller::{CachedTopic, Controller};
-use crate::deleted::Undelete;
-use crate::paused::is_paused;
-use crate::plan::{Note, Plan, StatusWrite};
-use crate::restore::ADOPTED;
-use crate::startup::{FIRST_BROKERS_TIMEOUT, alive};
-use crate::status::{self, TopicReadiness};
-use crate::writes::Writes;
+use crate::{
+    broker::Liveness,
+    chunks::{Chunks, StoredPartition},
+    controller::{CachedTopic, Controller},
+    deleted::Undelete,
+    paused::is_paused,
+    plan::{Note, PartitionRun, Plan, StatusWrite},
+    restore::ADOPTED,
+    startup::{FIRST_BROKERS_TIMEOUT, alive},
+    status::{self, TopicReadiness},
+    writes::Writes,
+};
 
 impl Controller {
     /// Reconciles one topic. Creates its missing partitions if there are any, and otherwise updates its
@@ -36,7 +39,9 @@ impl Controller {
         let Some(entry) = self.topics.get(name) else { return };
         let object = Arc::clone(&entry.object);
         let id = object.topic_id();
-        let found = id.map(|id| chunks.partitions(id)).unwrap_or_default();
+        // A soft-deleted topic is restored object by object. Until the last write succeeds, it counts as not restored.
+        let live_id = id.filter(|id| writes.deleted(*id).is_none());
+        let found = live_id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
         self.waiting.remove(name);
         let stuck = match (&refused, id) {
@@ -179,7 +184,8 @@ impl Controller {
         }
         let from = i32::try_from(found.len()).unwrap_or(i32::MAX);
         // A topic that adopts existing logs gets at least as many partitions as it had.
-        let had = if found.is_empty() { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
+        let is_new = found.is_empty() || object.status.as_ref().is_none_or(|status| status.partitions == 0);
+        let had = if is_new { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
         // Internal topics must not grow, because groups and transactional ids are hashed by the partition
         // count. The status has that count once all partitions exist.
@@ -229,6 +235,14 @@ impl Controller {
         // not apply to a mirrored topic that merely shares its id with the source.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
+        if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {
+            let all = runs.iter().cloned();
+            writes.runs.extend(all.map(|(chunk, partitions)| PartitionRun {
+                chunk,
+                topic_id: id,
+                partitions,
+            }));
+        }
         let mut placed = placed.into_iter();
         for (chunk, run) in runs {
             for partition in run {

@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_crds::KafkaPartitionsSpec;
-use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::{
+    KafkaPartitionsSpec,
+    partition::{PartitionKey, PartitionState},
+};
 use uuid::Uuid;
 
-use crate::chunks::{ChunkAllocator, Chunks};
-use crate::deleted::SoftDeletedTopic;
-use crate::placement::Load;
-use crate::plan::ChunkWrite;
+use crate::{
+    chunks::{ChunkAllocator, Chunks},
+    deleted::SoftDeletedTopic,
+    placement::Load,
+    plan::{ChunkWrite, PartitionRun},
+};
 
 /// How long a deleted topic's id stays recorded. A broker that was down for longer sets the topic's logs
 /// aside instead of deleting them.
@@ -24,6 +28,8 @@ pub(crate) struct Writes<'a> {
     cluster: &'a str,
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
+    /// See [`crate::Plan::runs`].
+    pub(crate) runs: Vec<PartitionRun>,
     /// Initialized when the first partition is placed.
     room: Option<ChunkAllocator>,
     load: Option<Load>,
@@ -31,7 +37,7 @@ pub(crate) struct Writes<'a> {
 
 impl<'a> Writes<'a> {
     pub(crate) fn new(chunks: &'a Chunks, cluster: &'a str, now: Timestamp) -> Self {
-        Self { chunks, cluster, now, objects: BTreeMap::new(), room: None, load: None }
+        Self { chunks, cluster, now, objects: BTreeMap::new(), runs: Vec::new(), room: None, load: None }
     }
 
     /// Returns the object as it was before this plan.

@@ -83,6 +83,22 @@ fn soft_deleted_topic_is_restored_with_higher_epochs() {
 }
 
 #[test]
+fn conflict_on_one_object_does_not_break_the_restore_of_a_large_topic() {
+    for failing in 0..2 {
+        let mut world = keeping();
+        world.create_with("large", three_replicas(300), None);
+        world.settle();
+        let id = delete(&mut world, "large");
+        world.create_with("large", three_replicas(300), Some(id));
+        world.step_with_conflict(failing);
+        world.settle();
+        let states = world.states("large");
+        assert_eq!((world.reason("large").as_str(), states.len(), records(&world).len()), ("Ready", 300, 0));
+        assert!(states.iter().all(|state| state.leader_epoch > 0), "no partition was created again");
+    }
+}
+
+#[test]
 fn restored_topic_keeps_its_origin_only_if_it_was_cut_over() {
     for is_cut_over in [true, false] {
         let mut world = keeping();

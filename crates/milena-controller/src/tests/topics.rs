@@ -360,6 +360,35 @@ fn an_object_that_another_operator_created_first_is_built_on() {
 }
 
 #[test]
+fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
+    for failing in 0..3 {
+        for (initial, restarts) in [(0, false), (0, true), (10, false)] {
+            let mut world = World::new(1);
+            world.create("small", 200);
+            world.settle();
+            if initial > 0 {
+                world.create("a", initial);
+                world.settle();
+                world.change("a", |topic| topic.spec.partitions = 530);
+            } else {
+                world.create("a", 530);
+            }
+            // A new topic's first run of 64 does not fit into object 0.
+            world.step_with_conflict(failing + u32::from(initial == 0));
+            if restarts {
+                world.restart_controller();
+            }
+            world.settle();
+            assert_eq!(
+                (world.reason("a").as_str(), world.states("a").len()),
+                ("Ready", 530),
+                "{failing} {initial}"
+            );
+        }
+    }
+}
+
+#[test]
 fn partitions_with_lost_state_are_not_recreated() {
     let mut world = World::new(1);
     world.create("a", 2);

@@ -188,6 +188,21 @@ impl World {
         true
     }
 
+    /// Writes the objects of one plan as the operator does, except that the write of object `failing` conflicts.
+    pub fn step_with_conflict(&mut self, failing: u32) {
+        let plan = self.controller.plan(self.now);
+        assert!(plan.chunks.iter().any(|write| write.chunk == failing));
+        for mut write in plan.chunks {
+            self.controller.remove_runs_after_gaps(&mut write, &plan.runs);
+            if write.chunk == failing {
+                self.controller.chunk_failed(&write);
+            } else {
+                self.store(&write);
+                self.controller.apply_chunk(write.chunk, write.spec);
+            }
+        }
+    }
+
     fn carry_out(&mut self, plan: Plan) {
         self.notes.extend(plan.notes);
         self.restored = plan.restored;

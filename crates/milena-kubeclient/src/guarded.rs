@@ -57,6 +57,10 @@ impl<K: Resource> Resource for Guarded<K> {
         K::plural(kind)
     }
 
+    fn metadata_api() -> bool {
+        K::metadata_api()
+    }
+
     fn meta(&self) -> &ObjectMeta {
         self.0.as_ref().map_or_else(|invalid| &invalid.metadata, K::meta)
     }
@@ -87,6 +91,12 @@ mod tests {
         let list: ObjectList<Guarded<ConfigMap>> = serde_json::from_str(&text).unwrap();
         let found: Vec<_> = list.items.iter().map(|item| (item.name_any(), item.0.is_ok())).collect();
         assert_eq!(found, [("bad".to_owned(), false), ("good".to_owned(), true)]);
+    }
+
+    #[test]
+    fn metadata_watch_requests_only_metadata() {
+        assert!(Guarded::<kube::core::PartialObjectMeta<ConfigMap>>::metadata_api());
+        assert!(!Guarded::<ConfigMap>::metadata_api());
     }
 
     #[test]

@@ -16,12 +16,15 @@ use kube::{Resource as _, ResourceExt as _};
 use milena_controller::roll::Next;
 use milena_crds::{KafkaCluster, names};
 use serde_json::json;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tracing::Instrument as _;
 
-use crate::api::{MANAGER, within};
+use crate::api::{MANAGER, NODES_PER_PAGE, list_paged, within};
 use crate::cluster::{Sets, is_paused, list_pods, pod_options};
 use crate::context::Context;
 use crate::error::Error;
+use crate::reconciler;
 use crate::state::Handle;
 
 /// Annotation of the StatefulSet: brokers that were restarted to leave a node and came back to it, each with the nodes that were
@@ -29,6 +32,11 @@ use crate::state::Handle;
 const TRIED: &str = "milena.dev/tried-to-part";
 /// How often it is looked.
 const PERIOD: Duration = Duration::from_secs(30);
+/// Maximum number of free nodes considered per broker. Their names go into an annotation and a condition.
+const MAX_CANDIDATES: usize = 20;
+
+/// Limits how many clusters hold a list of all Nodes at once.
+static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 
 /// Looks after one cluster for as long as the operator runs.
 pub async fn run(handle: Arc<Handle>, context: Context) {
@@ -36,7 +44,8 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         if !context.working().await || handle.is_closed() {
             return;
         }
-        match check_shared_nodes(&handle, &context).await {
+        let span = reconciler::span("anti-affinity", &handle.name);
+        match check_shared_nodes(&handle, &context).instrument(span).await {
             Ok(shared) => tell(&handle, shared),
             Err(error) if error.is_harmless() => {}
             Err(error) => tracing::debug!(%error, "it is not known whether brokers share a node"),
@@ -118,9 +127,11 @@ async fn separate_brokers(
     shared: &BTreeMap<String, BTreeSet<i32>>,
     (set, tried): (StatefulSet, Tried),
 ) -> Result<String, Error> {
+    let _permit = NODE_SCANS.acquire().await;
     let api: Api<Node> = Api::all(context.client.clone());
-    let nodes = match within(api.list(&ListParams::default())).await {
-        Ok(nodes) => nodes.items,
+    let pages = ListParams::default().limit(NODES_PER_PAGE);
+    let nodes = match list_paged(&api, pages, |node| Some(nodes::trim(node))).await {
+        Ok(nodes) => nodes,
         Err(Error::Refused(reason)) => {
             return Ok(format!("the operator may not see whether others are free ({reason})"));
         }
@@ -142,7 +153,7 @@ async fn separate_brokers(
         }
         let volumes = volumes(context, cluster, *broker, pods).await?;
         let fits = free.iter().filter(|node| volumes.iter().all(|volume| nodes::reaches(node, volume)));
-        let fits: BTreeSet<String> = fits.map(|node| node.name_any()).collect();
+        let fits: BTreeSet<String> = fits.take(MAX_CANDIDATES).map(|node| node.name_any()).collect();
         let new = fits.iter().any(|node| !tried.get(broker).is_some_and(|tried| tried.contains(node)));
         if !new {
             kept.push(match fits.is_empty() {

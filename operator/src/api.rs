@@ -1,15 +1,18 @@
 //! The client of the API server, and in which namespaces it looks.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::ListParams;
 use kube::client::Body;
 use kube::core::{ApiResource, DynamicObject};
 use kube::{Api, Client, Resource};
 use milena_crds::KafkaCluster;
 use milena_kubeclient::{Access, Guarded, Patience};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tower::util::MapRequestLayer;
 
@@ -20,6 +23,8 @@ use crate::metrics::Metrics;
 pub const MANAGER: &str = "milena-operator";
 /// The label that names a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// Page size of Node lists. A Node is often 50 KiB of JSON.
+pub const NODES_PER_PAGE: u32 = 50;
 /// The field of a status that `requests` alone writes: a copy from before its last write would have a request carried out again.
 pub const CARRIED_OUT: &str = "carriedOut";
 
@@ -38,6 +43,26 @@ static PATIENCE: Patience = Patience::new(Duration::from_secs(10));
 /// What it says, or that it does not answer: it is not known then whether a write was done.
 pub async fn within<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
     Ok(PATIENCE.wait_for(request).await.ok_or(Error::Silent)??)
+}
+
+/// Lists objects in pages of `parameters.limit`, and keeps only what `keep` returns for each.
+///
+/// # Errors
+/// As [`within`].
+pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
+    api: &Api<K>,
+    mut parameters: ListParams,
+    mut keep: impl FnMut(K) -> Option<T>,
+) -> Result<Vec<T>, Error> {
+    let mut kept = Vec::new();
+    loop {
+        let page = within(api.list(&parameters)).await?;
+        parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        kept.extend(page.items.into_iter().filter_map(&mut keep));
+        if parameters.continue_token.is_none() {
+            return Ok(kept);
+        }
+    }
 }
 
 /// A client for where this process runs (in a pod: its service account; else the kubeconfig), which counts every

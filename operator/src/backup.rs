@@ -13,9 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use tracing::Instrument as _;
 
 use crate::context::Context;
 use crate::error::Error;
+use crate::reconciler;
 use crate::state::Handle;
 
 pub use restore::lead_once_all_is_back;
@@ -41,9 +43,10 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             handle.state().copies.close();
             sleep(MADE_ANEW).await;
         }
+        let span = reconciler::span("backup", &handle.name);
         let done = match is_gone && handle.state().cluster.is_none() {
-            true => cleanup::drop_all(&context, &handle).await,
-            false => save::write(&context, &handle).await,
+            true => cleanup::drop_all(&context, &handle).instrument(span).await,
+            false => save::write(&context, &handle).instrument(span).await,
         };
         match done {
             _ if is_closed => return,

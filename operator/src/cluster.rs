@@ -33,11 +33,13 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use milena_crds::{KafkaCluster, names};
 use tokio::time::timeout;
+use tracing::Instrument as _;
 
 use crate::api::within;
 use crate::cluster_identity;
 use crate::context::Context;
 use crate::error::Error;
+use crate::reconciler;
 use crate::state::{Handle, OwnedName, Summary, summarize};
 
 use apply::Problem;
@@ -110,7 +112,8 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         let observed = observe(&handle);
         if let Some(observed) = observed {
             let begun = Instant::now();
-            let result = round(&handle, &context, &observed, &mut memory).await;
+            let span = reconciler::span("cluster", &handle.name);
+            let result = round(&handle, &context, &observed, &mut memory).instrument(span).await;
             let is_ok = result.as_ref().err().is_none_or(Error::is_harmless);
             context.metrics.reconciled("cluster", is_ok, begun.elapsed());
             match result {

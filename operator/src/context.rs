@@ -1,17 +1,23 @@
 //! What every part of the operator works with.
 
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::ObjectReference;
-use kube::Client;
+use kube::api::{Patch, PatchParams};
+use kube::core::object::HasStatus;
 use kube::runtime::events::{Event, EventType, Recorder};
+use kube::{Api, Client, Resource};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use tokio::sync::watch;
 
-use crate::api::Scope;
+use crate::api::{MANAGER, Scope, status_patch, within};
 use crate::args::PullPolicy;
 use crate::error::Error;
 use crate::identity::Identity;
 use crate::metrics::Metrics;
 use crate::upgrade_slots::UpgradeSlots;
-use crate::watch::ObjectName;
+use crate::watch::{ObjectName, name_of, trim};
 
 /// What the operator was installed with.
 #[derive(Clone, Debug)]
@@ -86,6 +92,29 @@ impl Context {
     pub async fn deposed(&self) {
         // Where there is no sender any more, the process ends.
         let _ = self.leader.clone().wait_for(|holds| !holds).await;
+    }
+
+    /// Writes the status of `object` if it differs from `wanted`, and returns the updated object.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if the object was re-created under the same name.
+    pub async fn update_status<K>(&self, object: &K, wanted: &K::Status) -> Result<Option<K>, Error>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + HasStatus + DeserializeOwned,
+        K::Status: Serialize + PartialEq,
+    {
+        if object.status() == Some(wanted) {
+            return Ok(None);
+        }
+        self.may_write()?;
+        let (namespace, name) = name_of(object);
+        let api: Api<K> = Api::namespaced(self.client.clone(), &namespace);
+        let mut patch = status_patch(object.status(), wanted)?;
+        if let Some(fields) = patch.as_object_mut() {
+            fields.insert("metadata".to_owned(), json!({ "uid": object.meta().uid }));
+        }
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        Ok(Some(trim(within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
     }
 
     /// Tells people something about an object. What cannot be told is logged: an Event is a courtesy.

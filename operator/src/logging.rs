@@ -28,7 +28,7 @@ pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseEr
         tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal()).with_writer(writer);
     match format {
         LogFormat::Text => subscriber.with(lines).init(),
-        LogFormat::Json => subscriber.with(lines.json().flatten_event(true)).init(),
+        LogFormat::Json => subscriber.with(lines.json().flatten_event(true).with_span_list(false)).init(),
     }
     Ok(until_dropped)
 }

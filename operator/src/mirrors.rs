@@ -15,6 +15,7 @@ use milena_controller::mirrors::{MirrorStep, Mirrors, Now, Reports, WantedMirror
 use milena_crds::KafkaMirror;
 use milena_crds::mirror::{MirrorRecords, Phase};
 use tokio::time::{sleep, timeout};
+use tracing::Instrument as _;
 
 use crate::api::owner;
 use crate::broker_client::Questions;
@@ -22,6 +23,7 @@ use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
+use crate::reconciler;
 use crate::state::{Handle, State};
 use records::Records;
 use sources::Sources;
@@ -75,7 +77,8 @@ impl Task<'_> {
         let mut waits = FAILED_MIRRORS_WAITS.build();
         while !self.handle.is_closed() {
             let changed = self.handle.wake_mirrors.notified();
-            match self.look().await {
+            let span = reconciler::span("mirrors", &self.handle.name);
+            match self.look().instrument(span).await {
                 Ok(next) => {
                     waits = FAILED_MIRRORS_WAITS.build();
                     drop(timeout(next, changed).await);

@@ -30,11 +30,13 @@ use milena_controller::TopicIdUse;
 use milena_crds::credentials::UserCredentials;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use tokio::time::sleep;
+use tracing::Instrument as _;
 
 use crate::api::within;
 use crate::context::Context;
 use crate::delegates::registry::{Books, Shelf};
 use crate::error::Error;
+use crate::reconciler;
 use crate::state::{Clusters, Handle};
 use crate::watch::ObjectName;
 use labels::LabelWatch;
@@ -119,7 +121,8 @@ impl Task {
         let mut namespaces = self.labels.subscribe();
         while self.context.working().await && !self.clusters.delegates.close_if_empty(&self.books) {
             let knew_users = *self.context.users_synced.borrow();
-            let is_done = self.round(knew_users).await;
+            let span = reconciler::span("namespaces", &self.books.cluster);
+            let is_done = self.round(knew_users).instrument(span).await;
             sleep(MIN_ROUND_INTERVAL).await;
             loop {
                 tokio::select! {

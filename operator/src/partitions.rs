@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use futures::StreamExt as _;
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
 use milena_controller::{Answer, Brokers, Plan};
@@ -25,20 +24,20 @@ use milena_crds::{KafkaCluster, names};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tracing::Instrument as _;
 
 use crate::broker_client::Questions;
 use crate::clock::{Clock, checked_now};
 use crate::context::Context;
 use crate::error::Error;
 use crate::liveness::{Gone, Liveness};
+use crate::reconciler;
 use crate::state::{Handle, Versions, summarize};
 
 use events::Events;
 use statuses::Statuses;
 use summary::Told;
 
-/// Objects written at once.
-const CONCURRENT_PARTITIONS_WRITES: usize = 4;
 /// Wait after a write that another one came before.
 const MOMENT: Duration = Duration::from_millis(20);
 /// Wait after a write that failed.
@@ -93,7 +92,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
             sleep(PARTITIONS_WRITE_RETRY_DELAY).await;
             continue;
         }
-        let is_calm = task.round().await;
+        let span = reconciler::span("partitions", &task.handle.name);
+        let is_calm = task.round().instrument(span).await;
         // Not before: no election waits for a label, or the zone of a node.
         task.liveness.label_pods().await;
         task.liveness.write_zones().await;
@@ -159,10 +159,7 @@ impl Task {
         if let Some(declared) = plan.restored {
             wait = wait.max(self.end_restore(&cluster, &declared).await);
         }
-        let writes = plan.chunks.into_iter().zip(versions);
-        let writes =
-            writes.map(|(write, version)| write::write_and_apply(context, handle, &cluster, write, version));
-        let writes = futures::stream::iter(writes).buffer_unordered(CONCURRENT_PARTITIONS_WRITES).collect();
+        let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
             futures::join!(writes, self.liveness.mark_dead_brokers());
         let mut errors = results.into_iter().filter_map(Result::err).peekable();

@@ -1,38 +1,35 @@
 //! KafkaSchemas: each is registered through one of its cluster's brokers, and its status says what came of it. A cluster
-//! without any has no task for them.
+//! without any has no reconciler for them.
 
 mod cycles;
-mod shelf;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use backon::ExponentialBuilder;
+use futures::StreamExt as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
 use kube::runtime::events::EventType;
-use kube::runtime::watcher::Config;
-use kube::{Api, Resource as _, ResourceExt as _};
+use kube::{Resource as _, ResourceExt as _};
 use milena_controller::Liveness;
 use milena_controller::schemas::{Outcome, Registration, refuse_foreign_subject, sort_by_references, status};
-use milena_crds::namespaces::NamespaceRights;
+use milena_crds::namespaces::{self, NamespaceRights};
 use milena_crds::schema::Compatibility;
 use milena_crds::{KafkaCluster, KafkaSchema, names};
-use serde_json::json;
-use tokio::time::timeout;
 
-use crate::api::{MANAGER, status_patch, within};
 use crate::broker_client::Questions;
 use crate::brokers::Process;
+use crate::cache::{Cache, ClusterKey};
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::error::Error;
 use crate::leader::Namespaces;
 use crate::namespaces::refuse_namespace;
+use crate::reconciler::{self, Reconciler, Requeue};
 use crate::state::{Clusters, Handle};
-use crate::watch::{ObjectName, Watch, deliver, name_of, trim};
-use shelf::{Shelf, Shelves};
+use crate::watch::{ObjectName, name_of};
 
 /// A registered schema is looked up again so often: somebody may have deleted its subject.
 const REGISTERED_LOOK: Duration = Duration::from_secs(300);
@@ -45,35 +42,40 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches KafkaSchemas. An operator without their definition, or the right to them, goes on without.
 pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces, clock: Clock) {
-    let shelves = Arc::new(Shelves::default());
-    for api in context.scope.apis(&context.client) {
-        let watch: Watch<KafkaSchema> = Watch {
-            api,
-            config: Config::default(),
-            resource: "kafkaschemas".to_owned(),
-            cluster_of: |schema| Some(schema.spec.cluster.clone()),
-            may_be_refused: true,
-            // Nothing is deleted with an object, so it does not matter why one goes.
-            definition: None,
-        };
-        let (shelves, context, clusters, claimed) =
-            (Arc::clone(&shelves), context.clone(), Arc::clone(clusters), claimed.clone());
-        tokio::spawn(deliver(watch, context.metrics.clone(), move |change| {
-            let Some(shelf) = shelves.apply(change) else { return };
-            let task = Task {
-                shelf,
-                clusters: Arc::clone(&clusters),
-                claimed: claimed.clone(),
-                operator: context.clone(),
-                context: context.clone(),
-                handle: Weak::new(),
-                clock,
-                looks: HashMap::new(),
-                permits: HashMap::new(),
-            };
-            tokio::spawn(task.run(Arc::clone(&shelves)));
-        }));
+    let (schemas, keys) = (Cache::<KafkaSchema>::watch(context), Arc::new(Cache::<ClusterKey>::default()));
+    tokio::spawn(enqueue_clusters(Arc::clone(&schemas), Arc::clone(&keys)));
+    let (context, clusters, claimed) = (context.clone(), Arc::clone(clusters), claimed.clone());
+    reconciler::spawn(Arc::clone(&keys), keys.subscribe(), move |key: &Arc<ClusterKey>| SchemasReconciler {
+        cluster: name_of(&**key),
+        schemas: Arc::clone(&schemas),
+        clusters: Arc::clone(&clusters),
+        claimed: claimed.clone(),
+        operator: context.clone(),
+        context: context.clone(),
+        handle: Weak::new(),
+        clock,
+        looks: HashMap::new(),
+        permits: HashMap::new(),
+    });
+}
+
+/// Enqueues the cluster of each changed schema, and removes the key of a cluster that has no schemas left.
+async fn enqueue_clusters(schemas: Arc<Cache<KafkaSchema>>, keys: Arc<Cache<ClusterKey>>) {
+    let mut changes = schemas.subscribe();
+    while let Some(changed) = changes.next().await {
+        let (namespace, name) = cluster_of(&changed);
+        let cluster = (namespace.to_owned(), name.to_owned());
+        match schemas.store().find(|schema| cluster_of(schema) == (namespace, name)) {
+            Some(_) => keys.enqueue(&cluster),
+            None => keys.remove(&cluster),
+        }
     }
+}
+
+/// Returns the namespace and name of a schema's KafkaCluster.
+fn cluster_of(schema: &KafkaSchema) -> (&str, &str) {
+    let own_namespace = schema.metadata.namespace.as_deref().unwrap_or_default();
+    namespaces::split(&schema.spec.cluster).unwrap_or((own_namespace, &schema.spec.cluster))
 }
 
 /// When an object is looked at again, unless it changes.
@@ -93,9 +95,10 @@ struct Permit {
     refusal: Option<Outcome>,
 }
 
-/// Looks after the KafkaSchemas of one cluster.
-struct Task {
-    shelf: Arc<Shelf>,
+/// Reconciles all KafkaSchemas of one cluster together, because they compete for subjects and refer to each other.
+struct SchemasReconciler {
+    cluster: ObjectName,
+    schemas: Arc<Cache<KafkaSchema>>,
     clusters: Arc<Clusters>,
     claimed: Namespaces,
     /// May write while this replica holds the Lease.
@@ -109,22 +112,18 @@ struct Task {
     permits: HashMap<String, Permit>,
 }
 
-impl Task {
-    async fn run(mut self, shelves: Arc<Shelves>) {
-        while self.operator.working().await && !shelves.close_if_empty(&self.shelf) {
-            if let Err(error) = self.round().await
-                && !error.is_harmless()
-            {
-                let (namespace, name) = &self.shelf.cluster;
-                tracing::warn!(namespace, name, %error, "schemas could not be looked after; trying again");
-            }
-            // A round in which nothing is due asks nobody.
-            let _ = timeout(RETRY_DELAY, self.shelf.wake.notified()).await;
-        }
+impl Reconciler for SchemasReconciler {
+    type Object = ClusterKey;
+    const NAME: &'static str = "schemas";
+    const BACKOFF: ExponentialBuilder =
+        ExponentialBuilder::new().with_min_delay(RETRY_DELAY).with_max_delay(RETRY_DELAY).without_max_times();
+
+    async fn wait_until_active(&mut self) -> bool {
+        self.operator.working().await
     }
 
-    /// Registers the objects that are due.
-    async fn round(&mut self) -> Result<(), Error> {
+    /// Registers the schemas that are due. If none is, it sends no request.
+    async fn reconcile(&mut self, _: Arc<ClusterKey>) -> Result<Requeue, Error> {
         let handle = self.find_cluster();
         self.context.may_write()?;
         let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());
@@ -136,22 +135,13 @@ impl Task {
             let look = looks.get(&name_of(one));
             !is_paused && look.is_none_or(|look| look.basis != basis(one) || look.due <= Instant::now())
         };
-        let objects = self.shelf.objects();
+        let objects = self.objects();
         self.looks.retain(|name, _| objects.contains_key(name));
         if !objects.values().any(|one| is_due(&self.looks, one)) {
-            return Ok(());
+            return Ok(Requeue::After(RETRY_DELAY));
         }
         let (begun, all) = (Instant::now(), objects.values().map(Arc::as_ref).collect::<Vec<_>>());
-        self.permits.retain(|_, permit| permit.of_cluster == of_cluster && permit.until > begun);
-        for (namespace, _) in objects.keys() {
-            if !self.permits.contains_key(namespace) {
-                let refusal =
-                    refuse_namespace(&self.context, &self.shelf.cluster, cluster.clone(), namespace).await?;
-                let refusal = refusal.map(|it| Outcome::refused(it.reason, it.message));
-                let permit = Permit { of_cluster: of_cluster.clone(), until: begun + LABELS_LOOK, refusal };
-                self.permits.insert(namespace.clone(), permit);
-            }
-        }
+        self.refresh_permits(&all, cluster.as_ref(), &of_cluster).await?;
         let mut refusals = self.find_refusals(&all, handle.as_deref(), cluster.as_deref());
         for object in sort_by_references(all.clone()) {
             if !is_due(&self.looks, object) {
@@ -189,12 +179,43 @@ impl Task {
             self.looks.insert(name_of(object), Look { basis: basis(object), due: Instant::now() + wait });
         }
         self.context.metrics.reconciled("schemas", true, begun.elapsed());
+        Ok(Requeue::After(RETRY_DELAY))
+    }
+}
+
+impl SchemasReconciler {
+    /// Returns the cluster's schemas.
+    fn objects(&self) -> BTreeMap<ObjectName, Arc<KafkaSchema>> {
+        let cluster = (self.cluster.0.as_str(), self.cluster.1.as_str());
+        let schemas = self.schemas.store().state_filter(|schema| cluster_of(schema) == cluster);
+        schemas.into_iter().map(|schema| (name_of(&*schema), schema)).collect()
+    }
+
+    /// Checks whether the cluster accepts the namespaces of `schemas`, unless a recent result is cached.
+    async fn refresh_permits(
+        &mut self,
+        schemas: &[&KafkaSchema],
+        cluster: Option<&Arc<KafkaCluster>>,
+        of_cluster: &Generation,
+    ) -> Result<(), Error> {
+        let now = Instant::now();
+        self.permits.retain(|_, permit| permit.of_cluster == *of_cluster && permit.until > now);
+        for schema in schemas {
+            let namespace = schema.metadata.namespace.as_deref().unwrap_or_default();
+            if !self.permits.contains_key(namespace) {
+                let refusal =
+                    refuse_namespace(&self.context, &self.cluster, cluster.cloned(), namespace).await?;
+                let refusal = refusal.map(|it| Outcome::refused(it.reason, it.message));
+                let permit = Permit { of_cluster: of_cluster.clone(), until: now + LABELS_LOOK, refusal };
+                self.permits.insert(namespace.to_owned(), permit);
+            }
+        }
         Ok(())
     }
 
     /// What is known of the cluster; `context` is then the one for its namespace.
     fn find_cluster(&mut self) -> Option<Arc<Handle>> {
-        let found = self.clusters.find(&self.shelf.cluster);
+        let found = self.clusters.find(&self.cluster);
         let handle = found.as_ref().map_or_else(Weak::new, Arc::downgrade);
         if !handle.ptr_eq(&self.handle) {
             self.context =
@@ -211,7 +232,7 @@ impl Task {
         handle: Option<&Handle>,
         cluster: Option<&KafkaCluster>,
     ) -> HashMap<ObjectName, Outcome> {
-        let (home, name) = &self.shelf.cluster;
+        let (home, name) = &self.cluster;
         let allowed = cluster.and_then(|cluster| cluster.spec.namespaces.as_ref());
         let has_any_right = allowed.is_some_and(|allowed| allowed.rights == NamespaceRights::Any);
         let mut by_age = objects.to_vec();
@@ -295,20 +316,8 @@ impl Task {
         // To the second, as the API server keeps times.
         let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
         let wanted = status(object, outcome, compatibility, now);
-        if object.status.as_ref() == Some(&wanted) {
-            return Ok(());
-        }
-        self.context.may_write()?;
-        let (namespace, name) = name_of(object);
-        let api: Api<KafkaSchema> = Api::namespaced(self.context.client.clone(), &namespace);
-        let mut patch = status_patch(object.status.as_ref(), &wanted)?;
-        // An object made anew under the name is another one.
-        if let Some(fields) = patch.as_object_mut() {
-            fields.insert("metadata".to_owned(), json!({ "uid": object.uid() }));
-        }
-        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        self.shelf
-            .put_answer(trim(within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?));
+        let Some(updated) = self.context.update_status(object, &wanted).await? else { return Ok(()) };
+        self.schemas.record_write(updated);
         let (type_, reason) = match outcome {
             Outcome::Registered { is_new: true, .. } => (EventType::Normal, "Registered"),
             Outcome::Refused { reason, .. } => (EventType::Warning, *reason),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
@@ -14,8 +13,7 @@ use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaU
 use milena_kubeclient::Guarded;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
-use tokio::sync::watch::{Receiver, Sender};
-use tokio::time::timeout;
+use tokio::sync::watch::Sender;
 
 use crate::anti_affinity;
 use crate::api::MANAGER;
@@ -28,12 +26,9 @@ use crate::leader::Namespaces;
 use crate::mirrors;
 use crate::partitions;
 use crate::secrets::{Component, rbac};
-use crate::state::{Clusters, Handle, cluster_label};
+use crate::state::{Clusters, cluster_label};
 use crate::users;
 use crate::watch::{Change, Watch, deliver};
-
-/// Users are looked after so soon where nothing is known of the Secrets.
-const SECRETS: Duration = Duration::from_secs(5);
 
 /// Starts every watch. `synced` becomes true when each has brought its first list, but for those of users and their Secrets: for
 /// them `users_synced` does, and `mirrors_synced` for KafkaMirrors. `ended`: a definition was deleted, and with it what is watched here.
@@ -47,20 +42,19 @@ pub fn start(
     let (claimed, clock) = (Namespaces::claim(context), Clock::start());
     let (namespaces, new_namespaces) = mpsc::unbounded_channel();
     let listed = Sender::new(BTreeSet::new());
-    let known = listed.subscribe();
     let (for_clusters, nodes) = (claimed.clone(), cluster::watch_nodes(context.client.clone()));
     let clusters = Arc::new(Clusters::new(clock, move |handle| {
         let begin = for_clusters.context_for(&handle);
         // The receiver lives as long as the operator.
         let _ = namespaces.send(handle.name.0.clone());
         tokio::spawn(cluster::run(Arc::clone(&handle), begin.clone()));
-        tokio::spawn(run_users(Arc::clone(&handle), begin.clone(), known.clone()));
         tokio::spawn(backup::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(anti_affinity::run(Arc::clone(&handle), begin.clone()));
         tokio::spawn(cluster::tell_node_ranges(Arc::clone(&handle), begin.clone(), nodes.clone()));
         tokio::spawn(mirrors::run(Arc::clone(&handle), begin.clone(), clock));
         tokio::spawn(partitions::run(handle, begin.clone(), clock));
     }));
+    users::start(&clusters, &claimed, listed.subscribe());
     tokio::spawn(watch_secrets(context.clone(), Arc::clone(&clusters), new_namespaces, listed));
     tokio::spawn(crate::namespaces::run(Arc::clone(&clusters), context.clone()));
     tokio::spawn(cluster::sweep(context.clone()));
@@ -130,14 +124,6 @@ fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<boo
     let of_mirror: fn(&KafkaMirror) -> Option<String> = |mirror| Some(mirror.spec.cluster.clone());
     starter.add(apis, MIRRORS, &Config::default(), of_mirror, move |change| into.mirror(change));
     starter.lists.done();
-}
-
-/// Looks after the users of a cluster once the Secrets of its namespace are known. Where the operator may not see them, each one that it
-/// makes tells whether it is there.
-async fn run_users(handle: Arc<Handle>, context: Context, mut listed: Receiver<BTreeSet<String>>) {
-    let is_listed = listed.wait_for(|listed| listed.contains(&handle.name.0));
-    let _ = timeout(SECRETS, is_listed).await;
-    users::run(handle, context).await;
 }
 
 /// Watches the Secrets that the operator has made, in namespaces that have clusters: it may see no others.

@@ -23,6 +23,7 @@ use milena_internal::introduction::members;
 use tokio::sync::Notify;
 
 use crate::brokers::Brokers;
+use crate::cache::{Cache, ClusterKey};
 use crate::clock::Clock;
 use crate::delegates::registry::DelegateRegistry;
 use crate::secrets::{Component, Known};
@@ -115,8 +116,6 @@ pub struct Handle {
     pub wake_objects: Notify,
     /// Wakes the task that looks after topics and partitions.
     pub wake_partitions: Notify,
-    /// Wakes the task that looks after users.
-    pub wake_users: Notify,
     /// Wakes the task that looks after mirrors.
     pub wake_mirrors: Notify,
     /// Wakes the task that keeps copies.
@@ -149,7 +148,6 @@ impl Handle {
             state: Mutex::new(state),
             wake_objects: Notify::new(),
             wake_partitions: Notify::new(),
-            wake_users: Notify::new(),
             wake_mirrors: Notify::new(),
             wake_copies: Notify::new(),
             wake_node_ranges: Notify::new(),
@@ -172,6 +170,8 @@ impl Handle {
 pub struct Clusters {
     /// Topics and users that are in other namespaces than their clusters.
     pub delegates: DelegateRegistry,
+    /// One key per cluster, enqueued whenever its users must be reconciled.
+    pub user_queue: Arc<Cache<ClusterKey>>,
     handles: Mutex<HashMap<ObjectName, Arc<Handle>>>,
     clock: Clock,
     begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
@@ -192,10 +192,11 @@ enum Wake {
 }
 
 impl Clusters {
-    /// An empty world; `begin` is called for each cluster that is heard of for the first time.
+    /// Returns an empty set of clusters; `begin` is called for each cluster that is heard of for the first time.
     pub fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
         Self {
             delegates: DelegateRegistry::default(),
+            user_queue: Arc::default(),
             handles: Mutex::default(),
             clock,
             begin: Box::new(begin),
@@ -239,8 +240,10 @@ impl Clusters {
         {
             handle.wake_partitions.notify_one();
         }
-        if empty || matches!(wake, Wake::Users | Wake::ObjectsAndUsers | Wake::All) {
-            handle.wake_users.notify_one();
+        if empty {
+            self.user_queue.remove(name);
+        } else if matches!(wake, Wake::Users | Wake::ObjectsAndUsers | Wake::All) {
+            self.user_queue.enqueue(name);
         }
         if empty || matches!(wake, Wake::Mirrors | Wake::All) {
             handle.wake_mirrors.notify_one();

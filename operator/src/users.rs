@@ -12,25 +12,31 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backon::{BackoffBuilder as _, ExponentialBuilder};
+use backon::ExponentialBuilder;
 use futures::StreamExt as _;
 use futures::stream;
 use kube::{Resource as _, ResourceExt as _};
 use milena_certificates::Authority;
 use milena_crds::{KafkaUser, names};
+use tokio::sync::watch::Receiver;
+use tokio::time::timeout;
 
 use crate::api::owner;
 use crate::ca;
+use crate::cache::ClusterKey;
 use crate::clock::unix_time;
 use crate::context::Context;
 use crate::error::Error;
+use crate::leader::Namespaces;
 use crate::ownership::Owner;
+use crate::reconciler::{self, Reconciler, Requeue};
 use crate::secrets::{Known, Secrets};
-use crate::state::Handle;
+use crate::state::{Clusters, Handle};
+use crate::watch::name_of;
 use credentials::Entries;
 use decide::{Step, Trouble};
 
@@ -40,11 +46,8 @@ pub use password::jaas_config;
 const CONCURRENT_USERS: usize = 16;
 /// So many users log in before the next ones are begun with.
 const TOGETHER: usize = 64;
-/// Wait after something has failed, doubled each time.
-const FAILED_USERS_WAITS: ExponentialBuilder = ExponentialBuilder::new()
-    .with_min_delay(Duration::from_millis(500))
-    .with_max_delay(Duration::from_secs(32))
-    .without_max_times();
+/// Longest wait for the initial list of Secrets.
+const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How soon something is noticed that is not watched, where it stands in the way of a user.
 const SOON: Duration = Duration::from_secs(15);
 /// The same for passwords that users have brought, and certificates that are to be renewed.
@@ -67,30 +70,52 @@ struct Observed {
     secrets: BTreeMap<String, Known>,
 }
 
-/// Looks after the users of one cluster for as long as the operator runs.
-pub async fn run(handle: Arc<Handle>, context: Context) {
-    let mut memory = Memory::default();
-    let mut waits = FAILED_USERS_WAITS.build();
-    loop {
-        if !context.working().await || !context.knows_users().await || handle.is_closed() {
-            return;
+/// Starts the controller. `secrets_listed` has the namespaces whose Secrets have been listed.
+pub fn start(clusters: &Arc<Clusters>, claimed: &Namespaces, secrets_listed: Receiver<BTreeSet<String>>) {
+    let (keys, clusters, claimed) = (Arc::clone(&clusters.user_queue), Arc::clone(clusters), claimed.clone());
+    reconciler::spawn(Arc::clone(&keys), keys.subscribe(), move |key: &Arc<ClusterKey>| {
+        let (context, claim) = claimed.context_in(&key.namespace().unwrap_or_default());
+        UsersReconciler {
+            clusters: Arc::clone(&clusters),
+            context,
+            _claim: claim,
+            secrets_listed: Some(secrets_listed.clone()),
+            memory: Memory::default(),
         }
-        let observed = observe(&handle);
-        let next = match round(&handle, &context, &observed, &mut memory).await {
-            Ok(next) => {
-                waits = FAILED_USERS_WAITS.build();
-                next
-            }
-            Err(error) => {
-                let (namespace, name) = &handle.name;
-                if !error.is_harmless() {
-                    tracing::warn!(namespace, name, %error, "users could not be looked after; trying again");
-                }
-                tokio::time::sleep(waits.next().unwrap_or_default()).await;
-                continue;
-            }
-        };
-        let _ = tokio::time::timeout(next, handle.wake_users.notified()).await;
+    });
+}
+
+/// Reconciles all users of one cluster together, because their credentials share one Secret.
+struct UsersReconciler {
+    clusters: Arc<Clusters>,
+    context: Context,
+    /// Keeps the namespace claimed.
+    _claim: Arc<()>,
+    /// None after the first reconcile.
+    secrets_listed: Option<Receiver<BTreeSet<String>>>,
+    memory: Memory,
+}
+
+impl Reconciler for UsersReconciler {
+    type Object = ClusterKey;
+    const NAME: &'static str = "users";
+    const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+        .with_min_delay(Duration::from_millis(500))
+        .with_max_delay(Duration::from_secs(32))
+        .without_max_times();
+
+    async fn wait_until_active(&mut self) -> bool {
+        self.context.working().await && self.context.knows_users().await
+    }
+
+    async fn reconcile(&mut self, key: Arc<ClusterKey>) -> Result<Requeue, Error> {
+        let name = name_of(&*key);
+        if let Some(mut listed) = self.secrets_listed.take() {
+            // Without permission to list Secrets, each write reveals whether its Secret exists.
+            let _ = timeout(SECRETS_LIST_TIMEOUT, listed.wait_for(|listed| listed.contains(&name.0))).await;
+        }
+        let handle = self.clusters.find(&name).ok_or(Error::NotFound)?;
+        round(&handle, &self.context, &observe(&handle), &mut self.memory).await.map(Requeue::After)
     }
 }
 

@@ -1,10 +1,25 @@
 //! Which nodes a broker can run on, as far as the operator can tell. The scheduler has the last word. Pure.
 
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Taint, Toleration,
+    Node, NodeSelectorRequirement, NodeSelectorTerm, NodeSpec, NodeStatus, PersistentVolume, Taint,
+    Toleration,
 };
 use kube::ResourceExt as _;
+use kube::core::ObjectMeta;
 use milena_crds::cluster::PodOptions;
+
+/// Keeps only the fields that this module reads. Most of a Node is its image list and its managed fields.
+pub fn trim(node: Node) -> Node {
+    let ObjectMeta { name, labels, .. } = node.metadata;
+    let NodeSpec { taints, unschedulable, .. } = node.spec.unwrap_or_default();
+    let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
+    let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready");
+    Node {
+        metadata: ObjectMeta { name, labels, ..ObjectMeta::default() },
+        spec: Some(NodeSpec { taints, unschedulable, ..NodeSpec::default() }),
+        status: Some(NodeStatus { conditions: ready.map(|ready| vec![ready]), ..NodeStatus::default() }),
+    }
+}
 
 /// Whether a node is up and takes pods with these options.
 pub fn takes(node: &Node, options: &PodOptions) -> bool {
@@ -63,12 +78,23 @@ mod tests {
     use super::*;
 
     fn node(spec: Value, ready: &str) -> Node {
-        serde_json::from_value(json!({
-            "metadata": { "name": "a", "labels": { "kubernetes.io/hostname": "a", "zone": "x" } },
-            "spec": spec,
-            "status": { "conditions": [{ "type": "Ready", "status": ready }] },
-        }))
-        .unwrap()
+        trim(
+            serde_json::from_value(json!({
+                "metadata": { "name": "a", "labels": { "kubernetes.io/hostname": "a", "zone": "x" } },
+                "spec": spec,
+                "status": { "conditions": [{ "type": "Ready", "status": ready }] },
+            }))
+            .unwrap(),
+        )
+    }
+
+    #[test]
+    fn trimmed_node_has_no_images_or_annotations() {
+        let node = json!({
+            "metadata": { "name": "a", "annotations": { "a": "large" }, "managedFields": [{ "manager": "large" }] },
+            "status": { "images": [{ "names": ["large"] }], "conditions": [{ "type": "large", "status": "False" }] },
+        });
+        assert!(!json!(trim(serde_json::from_value(node).unwrap())).to_string().contains("large"));
     }
 
     #[test]

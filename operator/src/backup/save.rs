@@ -6,13 +6,12 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
-use kube::{Resource, ResourceExt as _};
+use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{KafkaTopic, KafkaUser, names};
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::owners::tie;
-use crate::api::{MANAGER, owner, within};
+use crate::api::{MANAGER, list_paged, owner, within};
 use crate::context::Context;
 use crate::crds::Uids;
 use crate::error::Error;
@@ -190,41 +189,25 @@ async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(
     }
     // From now on changes are noted; what was there before is looked at once.
     handle.state().copies.open(there);
-    let mut listed = Changes::new();
-    let ours = |cluster: &str| cluster == handle.name.1;
-    for topic in all::<KafkaTopic>(context, handle).await?.into_iter().filter(|one| ours(one.cluster_name()))
-    {
-        listed.insert(key("kafkatopics", &topic.name_any()), Some(of_topic(&topic)));
-    }
-    for user in all::<KafkaUser>(context, handle).await?.into_iter().filter(|one| ours(one.cluster_name())) {
-        listed.insert(key("kafkausers", &user.name_any()), Some(of_user(&user)));
-    }
+    let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE));
+    let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);
+    let topics = list_paged(&topics, pages.clone(), |topic| {
+        (topic.cluster_name() == cluster)
+            .then(|| (key("kafkatopics", &topic.name_any()), Some(of_topic(&topic))))
+    })
+    .await?;
+    let users = Api::<KafkaUser>::namespaced(context.client.clone(), namespace);
+    let users = list_paged(&users, pages, |user| {
+        (user.cluster_name() == cluster).then(|| (key("kafkausers", &user.name_any()), Some(of_user(&user))))
+    })
+    .await?;
+    let listed: Changes = topics.into_iter().chain(users).collect();
     let mut state = handle.state();
     if let Some(cluster) = state.cluster.clone() {
         state.copy_cluster(&cluster);
     }
     state.copies.note_listed(listed, &key("kafkaclusters", &handle.name.1));
     Ok(())
-}
-
-/// Every object of a kind in the cluster's namespace.
-async fn all<K>(context: &Context, handle: &Handle) -> Result<Vec<K>, Error>
-where
-    K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + DeserializeOwned
-        + std::fmt::Debug,
-{
-    let api: Api<K> = Api::namespaced(context.client.clone(), &handle.name.0);
-    let (mut found, mut page) = (Vec::new(), ListParams::default().limit(PAGE));
-    loop {
-        let some = within(api.list(&page)).await?;
-        page.continue_token = some.metadata.continue_.clone().filter(|token| !token.is_empty());
-        found.extend(some);
-        if page.continue_token.is_none() {
-            return Ok(found);
-        }
-    }
 }
 
 #[cfg(test)]

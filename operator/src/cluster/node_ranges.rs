@@ -19,15 +19,13 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::sleep;
 
 use super::is_paused;
-use crate::api::{MANAGER, ZONE_LABEL, within};
+use crate::api::{MANAGER, NODES_PER_PAGE, ZONE_LABEL, within};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
 use nodes::{Nodes, ZonedNode};
 
-/// Nodes are large: a list brings so many at a time.
-const NODES_PER_PAGE: u32 = 50;
 /// Wait before nodes are asked for again that the operator may not see, or not watch.
 const REFUSED_NODES_DELAY: Duration = Duration::from_secs(300);
 /// Wait after the API server has failed.

@@ -1,23 +1,27 @@
-//! The task of one KafkaConnector: asks a worker how it fares, takes the next step, and writes its status.
+//! Reconciles a KafkaConnector: reads its state from a worker, takes the next step, and writes its status.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backon::ExponentialBuilder;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::connector::ConnectorState;
 use milena_crds::{KafkaConnector, KafkaConnectorStatus};
-use tokio::sync::watch::Receiver;
 
 use super::connector_api::{Worker, has_secrets};
 use super::decide::{self, Request, Restarts, Scene, Seen, Step};
 use super::references::{self, Settings};
 use super::rest::Failure;
 use super::status::{self, READY, Verdict};
-use super::{BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, connect_of};
+use super::{
+    BUSY_INTERVAL, CALM_INTERVAL, NOT_READY_BACKOFF, Shared, Trouble, Workers, connect_of, is_left_alone,
+};
+use crate::context::Context;
 use crate::error::Error;
+use crate::reconciler::{Reconciler, Requeue};
 use crate::requests::{self, Done};
 
 /// Wait before a worker is asked again for what it has refused, or for a state that it has not shown yet.
@@ -43,8 +47,14 @@ impl<T: PartialEq> Refusal<T> {
     }
 }
 
-struct Task {
-    followed: Followed<KafkaConnector>,
+/// Reconciles one connector. Once its resource is gone, the reconciler of its KafkaConnect deletes it.
+pub struct ConnectorReconciler {
+    shared: Arc<Shared>,
+    /// The newest version known to the running reconcile.
+    object: Arc<KafkaConnector>,
+    context: Context,
+    /// Keeps the namespace claimed.
+    _claim: Arc<()>,
     restarts: Restarts,
     /// The generation of the spec that `restarts` count for.
     generation: Option<i64>,
@@ -57,37 +67,28 @@ struct Task {
     misses: usize,
 }
 
-/// Looks after one connector until its object is gone. The task of its KafkaConnect then deletes it.
-pub async fn run(shared: Arc<Shared>, watched: Receiver<Arc<KafkaConnector>>) {
-    let mut task = Task {
-        followed: Followed::new(&shared, watched),
-        restarts: Restarts::default(),
-        generation: None,
-        asked: None,
-        refused_settings: None,
-        refused_request: None,
-        awaited_secrets: None,
-        misses: 0,
-    };
-    let (mut wait, mut unsettled) = (Duration::ZERO, Duration::ZERO);
-    while task.followed.wait(wait).await {
-        if task.followed.is_left_alone() {
-            wait = CALM_INTERVAL;
-            continue;
+impl Reconciler for ConnectorReconciler {
+    type Object = KafkaConnector;
+    const NAME: &'static str = "connectors";
+    const BACKOFF: ExponentialBuilder = NOT_READY_BACKOFF;
+
+    async fn wait_until_active(&mut self) -> bool {
+        self.context.working().await
+    }
+
+    async fn reconcile(&mut self, connector: Arc<KafkaConnector>) -> Result<Requeue, Error> {
+        if is_left_alone(&*connector) {
+            return Ok(Requeue::After(CALM_INTERVAL));
         }
-        let begun = Instant::now();
-        let looked = task.look(&shared).await;
-        task.followed.context.metrics.reconciled("connectors", looked.is_ok(), begun.elapsed());
-        if let Some(error) = looked.as_ref().err().filter(|error| !error.is_harmless()) {
-            let (namespace, name) = (task.followed.object.namespace(), task.followed.object.name_any());
-            tracing::warn!(namespace, name, %error, "a connector could not be looked after; trying again");
-        }
-        // What stays unsettled is looked at less and less often.
-        (wait, unsettled) = match looked {
-            Ok(Progress::Settled) => (CALM_INTERVAL, Duration::ZERO),
-            Ok(Progress::Stepped) => (BUSY_INTERVAL, Duration::ZERO),
-            _ => ((unsettled / 10).clamp(BUSY_INTERVAL, CALM_INTERVAL / 2), unsettled + BUSY_INTERVAL),
-        };
+        self.object = connector;
+        let started = Instant::now();
+        let progress = self.sync().await;
+        self.context.metrics.reconciled(Self::NAME, progress.is_ok(), started.elapsed());
+        Ok(match progress? {
+            Progress::Settled => Requeue::After(CALM_INTERVAL),
+            Progress::Stepped => Requeue::After(BUSY_INTERVAL),
+            Progress::Waiting => Requeue::Backoff,
+        })
     }
 }
 
@@ -98,9 +99,27 @@ enum Progress {
     Waiting,
 }
 
-impl Task {
-    async fn look(&mut self, shared: &Shared) -> Result<Progress, Error> {
-        let connector = Arc::clone(&self.followed.object);
+impl ConnectorReconciler {
+    pub(super) fn new(shared: &Arc<Shared>, connector: &Arc<KafkaConnector>) -> Self {
+        let (context, claim) = shared.claimed.context_in(&connector.namespace().unwrap_or_default());
+        Self {
+            shared: Arc::clone(shared),
+            object: Arc::clone(connector),
+            context,
+            _claim: claim,
+            restarts: Restarts::default(),
+            generation: None,
+            asked: None,
+            refused_settings: None,
+            refused_request: None,
+            awaited_secrets: None,
+            misses: 0,
+        }
+    }
+
+    /// Takes one step toward the spec, and updates the status.
+    async fn sync(&mut self) -> Result<Progress, Error> {
+        let connector = Arc::clone(&self.object);
         let before = connector.status.clone().unwrap_or_default();
         let generation = connector.metadata.generation;
         if std::mem::replace(&mut self.generation, generation) != generation {
@@ -119,7 +138,7 @@ impl Task {
         };
         let (request, passed_over) = decide::request(&connector);
         let mut progress = Progress::Waiting;
-        let verdict = match find_worker(shared, &connector, self.misses) {
+        let verdict = match find_worker(&self.shared, &connector, self.misses) {
             Ok((workers, address)) => {
                 let worker = Worker { workers: &workers, address, name: connector.name_any() };
                 self.step(&worker, request.as_ref(), &mut status, &mut progress).await?
@@ -135,9 +154,11 @@ impl Task {
             status.conditions.push(status::condition(REQUESTS, verdict, &before.conditions, generation));
         }
         (status.restarts, status.last_restart) = (self.restarts.count, self.restarts.last.map(Time));
-        let newest = self.followed.object.status.as_ref();
+        let newest = self.object.status.as_ref();
         status.carried_out = newest.map(|status| status.carried_out.clone()).unwrap_or_default();
-        status::write(&mut self.followed, status).await?;
+        if let Some(updated) = self.context.update_status(&*self.object, &status).await? {
+            self.shared.connectors.record_write(updated);
+        }
         Ok(progress)
     }
 
@@ -149,7 +170,7 @@ impl Task {
         status: &mut KafkaConnectorStatus,
         progress: &mut Progress,
     ) -> Result<Verdict, Error> {
-        let connector = Arc::clone(&self.followed.object);
+        let connector = Arc::clone(&self.object);
         let (running, seen) = match worker.observe().await {
             Ok(observed) => observed,
             Err(failure) => {
@@ -177,7 +198,7 @@ impl Task {
         let mut changing =
             request.map(|open| Trouble::new("Changing", format!("{} is being carried out", open.annotation)));
         if let Some(step) = &step {
-            self.followed.context.may_write()?;
+            self.context.may_write()?;
             match self.take(worker, step, wanted.as_ref().ok(), &judged).await? {
                 Ok(()) => *progress = Progress::Stepped,
                 Err(trouble) => return Ok(Err(trouble)),
@@ -201,7 +222,7 @@ impl Task {
         worker: &Worker<'_>,
         running: Option<&Settings>,
     ) -> Result<Settings, Trouble> {
-        let (wanted, found) = decide::settings(&self.followed.object, worker.workers.secrets.as_ref())?;
+        let (wanted, found) = decide::settings(&self.object, worker.workers.secrets.as_ref())?;
         if running == Some(&wanted) {
             return Ok(wanted);
         }
@@ -212,7 +233,7 @@ impl Task {
         self.awaited_secrets.take_if(|(awaited, _)| *awaited != version);
         let waited = self.awaited_secrets.get_or_insert_with(|| (version, Instant::now())).1.elapsed();
         for (pod, address) in worker.workers.ready.iter().filter(|_| !found.is_empty()) {
-            let has = has_secrets(*address, &self.followed.object.spec.class, &found).await;
+            let has = has_secrets(*address, &self.object.spec.class, &found).await;
             if !has.unwrap_or(waited >= TIME_FOR_SECRETS) {
                 return Err(Trouble::new(
                     "Starting",
@@ -272,7 +293,7 @@ impl Task {
 
     /// The connector stays stopped until this is written, so a request that is carried out twice loses nothing.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
-        let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.followed.object), request);
+        let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
         let done = Done {
             namespace: &connector.namespace().unwrap_or_default(),
             name: &connector.name_any(),
@@ -282,16 +303,15 @@ impl Task {
             carried_out: text,
             left: None,
         };
-        self.followed.object = Arc::new(requests::finish(&self.followed.context, &done).await?);
+        let finished: KafkaConnector = requests::finish(&self.context, &done).await?;
+        self.shared.connectors.record_write(finished.clone());
+        self.object = Arc::new(finished);
         self.tell(EventType::Normal, "CarriedOut", format!("{annotation} is carried out")).await;
         Ok(())
     }
 
     async fn tell(&self, type_: EventType, reason: &str, note: String) {
-        self.followed
-            .context
-            .tell(&self.followed.object.object_ref(&()), type_, reason, "Connect", note)
-            .await;
+        self.context.tell(&self.object.object_ref(&()), type_, reason, "Connect", note).await;
     }
 }
 
@@ -301,14 +321,14 @@ fn find_worker(
     connector: &KafkaConnector,
     turn: usize,
 ) -> Result<(Arc<Workers>, SocketAddr), Trouble> {
-    let (state, connect) = (shared.state(), connect_of(connector));
+    let connect = connect_of(connector);
     let name = &connect.1;
-    if !state.connects.contains_key(&connect) {
+    if shared.connects.get(&connect).is_none() {
         let message =
             format!("there is no KafkaConnect {name} in this namespace: make it, or change spec.connect");
         return Err(Trouble::new("ConnectNotFound", message));
     }
-    let found = state.workers.get(&connect).and_then(|workers| {
+    let found = shared.workers().get(&connect).and_then(|workers| {
         let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
         Some((Arc::clone(workers), *address))
     });

@@ -1,29 +1,18 @@
 //! What people see of a KafkaConnect and of a KafkaConnector.
 
-use std::fmt::Debug;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
-use kube::core::object::HasStatus;
-use kube::{Api, Resource, ResourceExt as _};
 use milena_crds::cluster::PodPart;
 use milena_crds::connector::{ConnectorState, TaskStatus};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::decide::{Part, Seen, state_name};
 use super::diagnostics::explain_trace;
 use super::objects::drop_nulls;
 use super::references::hide;
-use super::{Followed, Trouble, Workers};
-use crate::api::{MANAGER, status_patch, within};
-use crate::error::Error;
-use crate::watch::trim;
+use super::{Trouble, Workers};
 
 pub const READY: &str = "Ready";
 /// Most tasks and topics in a status, and most bytes of offsets.
@@ -32,33 +21,6 @@ const MAX_OFFSET_BYTES: usize = 32_000;
 
 /// Reason and message of what is as its spec says, or of what is not.
 pub type Verdict = Result<(&'static str, String), Trouble>;
-
-/// Writes a status if it differs from what stands there.
-pub async fn write<K>(followed: &mut Followed<K>, wanted: K::Status) -> Result<(), Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + HasStatus
-        + Clone
-        + DeserializeOwned
-        + Debug,
-    K::Status: Serialize + PartialEq,
-{
-    let (context, object) = (&followed.context, &followed.object);
-    if object.status() == Some(&wanted) {
-        return Ok(());
-    }
-    context.may_write()?;
-    let api: Api<K> = Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
-    let mut patch = status_patch(object.status(), &wanted)?;
-    // An object made anew under the name is another one.
-    if let Some(fields) = patch.as_object_mut() {
-        fields.insert("metadata".to_owned(), json!({ "uid": object.uid() }));
-    }
-    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let got = within(api.patch_status(&object.name_any(), &parameters, &Patch::Merge(patch))).await?;
-    followed.object = Arc::new(trim(got));
-    Ok(())
-}
 
 /// The time of the transition stays while the status does.
 pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation: Option<i64>) -> Condition {

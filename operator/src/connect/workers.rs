@@ -1,10 +1,11 @@
-//! The task of one KafkaConnect: keeps its objects, finds its workers, and deletes connectors whose objects are gone.
+//! Reconciles a KafkaConnect: applies its objects, finds its workers, and deletes connectors whose objects are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use backon::ExponentialBuilder;
 use hyper::Method;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -13,7 +14,6 @@ use kube::core::DynamicObject;
 use milena_crds::connect::{ArtifactType, ConnectorPlugin};
 use milena_crds::{KafkaConnect, KafkaConnectStatus, KafkaConnector, KafkaUser};
 use serde_json::{Value, json};
-use tokio::sync::watch::Receiver;
 
 use super::access::{self, Access};
 use super::apply::{self, Applier};
@@ -23,13 +23,15 @@ use super::properties::{self, REST_PORT};
 use super::references::{self, Reference, Settings, Values};
 use super::status::{self, READY, Verdict};
 use super::{
-    BUSY_INTERVAL, CALM_INTERVAL, Followed, Shared, Trouble, Workers, diagnostics, lag, objects, rest,
-    worker_secrets,
+    BUSY_INTERVAL, CALM_INTERVAL, NOT_READY_BACKOFF, Shared, Trouble, Workers, diagnostics, is_left_alone,
+    lag, objects, rest, worker_secrets,
 };
 use crate::api::within;
 use crate::cluster::OPENSHIFT;
+use crate::context::Context;
 use crate::error::Error;
 use crate::hash::fnv1a;
+use crate::reconciler::{Reconciler, Requeue};
 use crate::watch::name_of;
 
 /// The answer to `GET /connectors?expand=info`: by connector, its settings and its type.
@@ -42,9 +44,14 @@ struct Plan {
     named: BTreeSet<Reference>,
 }
 
-struct Task {
+/// Reconciles one KafkaConnect. Once it is gone, Kubernetes deletes the objects that it owns.
+pub struct ConnectReconciler {
     shared: Arc<Shared>,
-    followed: Followed<KafkaConnect>,
+    /// The newest version known to the running reconcile.
+    object: Arc<KafkaConnect>,
+    context: Context,
+    /// Keeps the namespace claimed.
+    _claim: Arc<()>,
     applier: Applier,
     /// What the gathered Secret has.
     secrets: Values,
@@ -58,39 +65,54 @@ struct Task {
     turn: usize,
 }
 
-/// Looks after one KafkaConnect until it is gone. Kubernetes then deletes its objects.
-pub async fn run(shared: Arc<Shared>, watched: Receiver<Arc<KafkaConnect>>) {
-    let mut task = Task {
-        followed: Followed::new(&shared, watched),
-        shared,
-        applier: Applier::default(),
-        secrets: Values::new(),
-        assigns_users: None,
-        is_settled: false,
-        has_new_secrets: false,
-        turn: 0,
-    };
-    let (mut wait, mut unsettled) = (Duration::ZERO, Duration::ZERO);
-    while task.followed.wait(wait).await {
-        let begun = Instant::now();
-        let looked = task.look().await;
-        task.followed.context.metrics.reconciled("connect", looked.is_ok(), begun.elapsed());
-        if let Some(error) = looked.as_ref().err().filter(|error| !error.is_harmless()) {
-            let (namespace, name) = name_of(task.followed.object.as_ref());
-            tracing::warn!(namespace, name, %error, "workers could not be looked after; trying again");
-        }
-        (wait, unsettled) = match looked {
-            _ if std::mem::take(&mut task.has_new_secrets) => (BUSY_INTERVAL, Duration::ZERO),
-            Ok(()) if task.is_settled => (CALM_INTERVAL, Duration::ZERO),
-            // What stays unsettled is looked at less and less often.
-            _ => ((unsettled / 10).clamp(BUSY_INTERVAL, CALM_INTERVAL / 2), unsettled + BUSY_INTERVAL),
-        };
+impl Reconciler for ConnectReconciler {
+    type Object = KafkaConnect;
+    const NAME: &'static str = "connect";
+    const BACKOFF: ExponentialBuilder = NOT_READY_BACKOFF;
+
+    async fn wait_until_active(&mut self) -> bool {
+        self.context.working().await
+    }
+
+    async fn reconcile(&mut self, connect: Arc<KafkaConnect>) -> Result<Requeue, Error> {
+        (self.object, self.has_new_secrets) = (connect, false);
+        let started = Instant::now();
+        let result = self.sync().await;
+        self.context.metrics.reconciled(Self::NAME, result.is_ok(), started.elapsed());
+        result.map(|()| match (self.has_new_secrets, self.is_settled) {
+            (true, _) => Requeue::After(BUSY_INTERVAL),
+            (false, true) => Requeue::After(CALM_INTERVAL),
+            (false, false) => Requeue::Backoff,
+        })
     }
 }
 
-impl Task {
-    async fn look(&mut self) -> Result<(), Error> {
-        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+impl Drop for ConnectReconciler {
+    fn drop(&mut self) {
+        self.shared.workers().remove(&name_of(&*self.object));
+    }
+}
+
+impl ConnectReconciler {
+    pub(super) fn new(shared: &Arc<Shared>, connect: &Arc<KafkaConnect>) -> Self {
+        let (context, claim) = shared.claimed.context_in(&connect.namespace().unwrap_or_default());
+        Self {
+            shared: Arc::clone(shared),
+            object: Arc::clone(connect),
+            context,
+            _claim: claim,
+            applier: Applier::default(),
+            secrets: Values::new(),
+            assigns_users: None,
+            is_settled: false,
+            has_new_secrets: false,
+            turn: 0,
+        }
+    }
+
+    /// Applies the workers' objects, deletes orphaned connectors, and updates the status.
+    async fn sync(&mut self) -> Result<(), Error> {
+        let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let name = name_of(connect.as_ref());
         let api: Api<Pod> = Api::namespaced(context.client.clone(), &name.0);
         let pods = within(api.list(&ListParams::default().labels(&objects::selector(&connect)))).await?.items;
@@ -102,7 +124,7 @@ impl Task {
             Some(worker) => rest::get(worker, "/connectors?expand=info").await.ok(),
             None => None,
         };
-        let connectors = self.shared.state().connectors_of(&name);
+        let connectors = self.shared.connectors_of(&name);
         let applied = match self.apply(&connectors, &pods, listing.as_ref()).await {
             Err(Error::Refused(why)) => Ok(Err(Trouble::new("Refused", why))),
             other => other,
@@ -135,7 +157,10 @@ impl Task {
             url: format!("http://{}.{}.svc:{REST_PORT}", objects::service_name(&connect), name.0),
             connector_plugins,
         };
-        status::write(&mut self.followed, status).await
+        if let Some(updated) = context.update_status(&*connect, &status).await? {
+            self.shared.connects.record_write(updated);
+        }
+        Ok(())
     }
 
     /// Applies all objects, and answers with the StatefulSet. Connectors get their Secrets whatever is wrong with the workers' spec.
@@ -145,8 +170,8 @@ impl Task {
         pods: &[Pod],
         listing: Option<&Listing>,
     ) -> Result<Result<DynamicObject, Trouble>, Error> {
-        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
-        if self.followed.is_left_alone() {
+        let (connect, context) = (Arc::clone(&self.object), self.context.clone());
+        if is_left_alone(&*self.object) {
             return Ok(Err(Trouble::new("Paused", "the operator leaves the workers' objects alone")));
         }
         let plan = self.find_access().await?.and_then(|access| {
@@ -189,7 +214,7 @@ impl Task {
 
     /// How workers reach brokers. Makes their KafkaUser, and waits for it.
     async fn find_access(&mut self) -> Result<Result<Access, Trouble>, Error> {
-        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let Some(name) = access::cluster_name(&connect) else {
             let servers = connect.spec.bootstrap_servers.clone().unwrap_or_default();
             return Ok(Ok(Access {
@@ -232,7 +257,7 @@ impl Task {
         pods: &[Pod],
         listing: Option<&Listing>,
     ) -> Result<(), Error> {
-        let (connect, context) = (Arc::clone(&self.followed.object), self.followed.context.clone());
+        let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let namespace = connect.namespace().unwrap_or_default();
         let mut named = plan.map(|plan| plan.named.clone()).unwrap_or_default();
         for connector in connectors.iter().filter(|_| !properties::has_own_secrets(&connect)) {
@@ -263,9 +288,9 @@ impl Task {
         Ok(())
     }
 
-    /// Shows connectors' tasks what they work with.
+    /// Publishes the workers for the connectors' reconcilers.
     async fn show_workers(&self, ready: BTreeMap<String, SocketAddr>, listing: Option<&Listing>) {
-        let connect = self.followed.object.as_ref();
+        let connect = self.object.as_ref();
         let is_sink = |one: &Value| one.pointer("/info/type").is_some_and(|kind| kind == "sink");
         let cluster = access::cluster_name(connect).and_then(|name| self.shared.clusters.find(&name));
         let lags = match cluster.filter(|_| listing.is_some_and(|all| all.values().any(is_sink))) {
@@ -273,10 +298,7 @@ impl Task {
             None => BTreeMap::new(),
         };
         let secrets = (!properties::has_own_secrets(connect)).then(|| self.secrets.clone());
-        let (mut state, name) = (self.shared.state(), name_of(connect));
-        if state.connects.get(&name).is_some_and(|known| known.borrow().uid() == connect.uid()) {
-            state.workers.insert(name, Arc::new(Workers { ready, secrets, lags }));
-        }
+        self.shared.workers().insert(name_of(connect), Arc::new(Workers { ready, secrets, lags }));
     }
 
     /// By what the workers have, not by a finalizer: an object goes at once, also while no worker or operator runs.
@@ -285,21 +307,19 @@ impl Task {
         worker: SocketAddr,
         listing: &Listing,
     ) -> Result<(), Error> {
-        let connect = name_of(self.followed.object.as_ref());
+        let connect = name_of(self.object.as_ref());
         let had_object = |name: &str, one: &Value| {
             let told = one.pointer("/info/config").and_then(|all| all.get(MADE_FOR)?.as_str());
             told == Some(&made_for(&connect.0, &connect.1, name))
         };
-        let wanted: BTreeSet<String> = {
-            let state = self.shared.state();
-            if state.unlisted > 0 || self.followed.is_left_alone() {
-                return Ok(());
-            }
-            state.connectors_of(&connect).iter().map(|connector| connector.name_any()).collect()
-        };
+        if !self.shared.connectors.is_synced() || is_left_alone(&*self.object) {
+            return Ok(());
+        }
+        let wanted: BTreeSet<String> =
+            self.shared.connectors_of(&connect).iter().map(|connector| connector.name_any()).collect();
         for (name, _) in listing.iter().filter(|(name, one)| had_object(name, one) && !wanted.contains(*name))
         {
-            self.followed.context.may_write()?;
+            self.context.may_write()?;
             match rest::send(worker, Method::DELETE, &format!("/connectors/{name}"), None).await {
                 Ok(_) => {
                     tracing::info!(namespace = connect.0, name, "a connector whose object is gone is deleted")

@@ -16,8 +16,7 @@ use serde_json::{Value, json};
 use super::plan::{Job, Scene, Write};
 use super::policy::{Labelled, Namespaces, Permit, Policy};
 use crate::api::Scope;
-use crate::delegates::registry::DelegateRegistry;
-use crate::delegates::registry::Shelf;
+use crate::delegates::registry::{DelegateRegistry, Shelf};
 use crate::delegates::{Delegate, Kind, Record};
 use crate::watch::Change;
 

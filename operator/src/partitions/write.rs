@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use hyper::header::{ACCEPT, HeaderValue};
 use kube::api::PostParams;
 use kube::core::{ObjectMeta, PartialObjectMeta, Request};
 use kube::{Api, Resource as _, ResourceExt as _};
-use milena_controller::ChunkWrite;
+use milena_controller::{ChunkWrite, PartitionRun};
 use milena_crds::partitions::KafkaPartitions;
 use milena_crds::{KafkaCluster, names};
 
 use crate::api::{MANAGER, owner, within};
 use crate::context::Context;
 use crate::error::Error;
-use crate::state::Handle;
+use crate::state::{Handle, Versions};
 
 /// Asks for no more than an object's metadata. The rest is what was written: after a broker's death an API server has better
 /// to do than to write out hundreds of partitions, and so has the operator, which would read them.
@@ -23,11 +24,38 @@ const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;
 /// Wait for an API server that does not answer.
 const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
+/// Maximum number of independent objects written concurrently.
+const CONCURRENT_WRITES: usize = 4;
+
+/// Writes the objects of a plan, each on the version that the plan was based on. Objects that share the new partitions of
+/// a topic (`runs`) are written in order, so that a conflict or a crash leaves no gap in the topic.
+pub async fn write_all(
+    context: &Context,
+    handle: &Handle,
+    cluster: &KafkaCluster,
+    writes: Vec<ChunkWrite>,
+    versions: Versions,
+    runs: &[PartitionRun],
+) -> Vec<Result<(), Error>> {
+    let (dependent, independent): (Vec<_>, Vec<_>) = writes
+        .into_iter()
+        .zip(versions)
+        .partition(|(write, _)| runs.iter().any(|run| run.chunk == write.chunk));
+    let concurrent = stream::iter(independent)
+        .map(|(write, version)| write_and_apply(context, handle, cluster, write, version))
+        .buffer_unordered(CONCURRENT_WRITES);
+    let sequential = stream::iter(dependent).then(|(mut write, version)| {
+        handle.state().controller.remove_runs_after_gaps(&mut write, runs);
+        write_and_apply(context, handle, cluster, write, version)
+    });
+    stream::select(concurrent, sequential).collect().await
+}
+
 /// Writes one object, and hands in what is there then.
 ///
 /// # Errors
 /// As [`write`]; what is there instead was handed in.
-pub async fn write_and_apply(
+async fn write_and_apply(
     context: &Context,
     handle: &Handle,
     cluster: &KafkaCluster,

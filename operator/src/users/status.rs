@@ -4,14 +4,11 @@ use std::{net::IpAddr, sync::Arc};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use milena_crds::KafkaUser;
 use milena_crds::user::KafkaUserStatus;
-use serde_json::json;
 
 use super::decide::{Trouble, has_certificate, has_password};
-use crate::api::{MANAGER, status_patch, within};
 use crate::context::Context;
 use crate::error::Error;
 
@@ -26,18 +23,7 @@ pub async fn write(
     verdict: Result<(), Trouble>,
 ) -> Result<Option<KafkaUser>, Error> {
     let wanted = status(&user, verdict);
-    if user.status.as_ref() == Some(&wanted) {
-        return Ok(None);
-    }
-    context.may_write()?;
-    let api: Api<KafkaUser> = Api::namespaced(context.client.clone(), &user.namespace().unwrap_or_default());
-    let mut patch = status_patch(user.status.as_ref(), &wanted)?;
-    // An object made anew under the name is another one.
-    if let Some(fields) = patch.as_object_mut() {
-        fields.insert("metadata".to_owned(), json!({ "uid": user.uid() }));
-    }
-    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let mut got = within(api.patch_status(&user.name_any(), &parameters, &Patch::Merge(patch))).await?;
+    let Some(mut got) = context.update_status(&*user, &wanted).await? else { return Ok(None) };
     // Definitions of an earlier version drop fields: to write them again would change nothing.
     got.status = Some(wanted);
     Ok(Some(got))

@@ -14,6 +14,7 @@ mod paused;
 mod restore;
 mod rights;
 mod rivals;
+mod scale;
 mod schemas;
 mod users;
 mod zones;
@@ -40,8 +41,12 @@ async fn listeners_and_users() {
     plane.install().await;
     let with_old_rights = rights::start(&plane).await;
     rights::an_operator_with_the_roles_of_before_goes_on(&plane).await;
+    // The next operator checks for shared nodes as soon as it starts.
+    scale::put_brokers_on_one_node(&plane.client).await;
     drop(with_old_rights);
     let _operator = Operator::start(&plane.kubeconfig(), "all");
+    scale::free_node_on_the_last_page_is_found(&plane.client).await;
+    scale::topic_that_spans_several_objects_gets_all_partitions(&plane.client).await;
     let world = World { plane: &plane };
     world.certificates_are_made_and_replaced().await;
     world.a_load_balancer_gives_addresses().await;

@@ -13,9 +13,9 @@ use milena_controller::mirrors::Reports;
 use milena_controller::{Brokers, Liveness};
 use milena_crds::mirror::MirrorReport;
 use milena_crds::partition::{Generation, PartitionKey};
-use milena_internal::known_states::{self, Asked};
+use milena_internal::known_states::{self, PartitionRequest};
 use milena_internal::{
-    Endpoint, MAX_FRAME, Unreadable, disk_topics, log_ends, mirrors, read_frame, schemas, usage,
+    DecodeError, Endpoint, MAX_FRAME, disk_topics, log_ends, mirrors, read_frame, schemas, usage,
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
@@ -52,7 +52,7 @@ struct Wanted {
     /// Which topics lie in its log directories that it does not serve.
     disk_topics: bool,
     /// Which states it remembers.
-    known_states: Vec<(PartitionKey, Asked)>,
+    known_states: Vec<(PartitionKey, PartitionRequest)>,
     /// How full its disks are, and how much traffic it has.
     usage: bool,
 }
@@ -143,13 +143,14 @@ impl Questions {
         &self,
         id: i32,
         process: &Process,
-        question: &schemas::Question,
-    ) -> Option<schemas::Answer> {
+        question: &schemas::Request,
+    ) -> Option<schemas::Response> {
         let (broker, question) = (self.broker(id, process)?, question.encode());
-        let frame = timeout(REGISTRY_TIMEOUT, broker.exchange(&question, schemas::MAX_ANSWER)).await.ok()?;
+        let frame =
+            timeout(REGISTRY_TIMEOUT, broker.exchange(&question, schemas::MAX_RESPONSE)).await.ok()?;
         let frame =
             frame.inspect_err(|error| tracing::debug!(broker = id, %error, "the registry does not answer"));
-        schemas::Answer::decode(&frame.ok()?).ok()
+        schemas::Response::decode(&frame.ok()?).ok()
     }
 
     fn broker(&self, id: i32, process: &Process) -> Option<Broker> {
@@ -170,9 +171,10 @@ struct Broker {
 impl Broker {
     /// Asks all that is wanted of it, and hands in what it answers.
     async fn ask_all(&self, handle: &Handle, wanted: Wanted) {
-        for some in wanted.log_ends.chunks(log_ends::MAX_ASKED) {
-            let question = log_ends::Question { partitions: some.iter().copied().collect() };
-            let answer = self.ask(&question.encode(), log_ends::Answer::decode, |answer| answer.broker).await;
+        for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
+            let question = log_ends::Request { partitions: some.iter().copied().collect() };
+            let answer =
+                self.ask(&question.encode(), log_ends::Response::decode, |answer| answer.broker).await;
             self.hand_in(handle, answer, |state, answer| {
                 for (key, report) in answer.reports {
                     state.controller.apply_log_end(self.id, key, report);
@@ -183,14 +185,14 @@ impl Broker {
             // Before the states: what lies on disks may be all that is missing when the last state is known.
             let answer = self.disk_topics().await;
             self.hand_in(handle, answer, |state, answer| {
-                let disk_topics::Answer { epoch, generation, topics, .. } = answer;
+                let disk_topics::Response { epoch, generation, topics, .. } = answer;
                 state.controller.apply_disk_topics(self.id, epoch, generation, topics.unwrap_or_default());
             });
         }
-        for some in wanted.known_states.chunks(known_states::MAX_ASKED) {
-            let question = known_states::Question { partitions: some.iter().copied().collect() };
+        for some in wanted.known_states.chunks(known_states::MAX_PARTITIONS) {
+            let question = known_states::Request { partitions: some.iter().copied().collect() };
             let answer =
-                self.ask(&question.encode(), known_states::Answer::decode, |answer| answer.broker).await;
+                self.ask(&question.encode(), known_states::Response::decode, |answer| answer.broker).await;
             self.hand_in(handle, answer, |state, answer| {
                 for (key, known) in answer.partitions {
                     state.controller.apply_known_state(self.id, answer.generation, key, known);
@@ -199,7 +201,7 @@ impl Broker {
         }
         if wanted.usage {
             let answer =
-                self.ask(&usage::Question {}.encode(), usage::Answer::decode, |answer| answer.broker).await;
+                self.ask(&usage::Request {}.encode(), usage::Response::decode, |answer| answer.broker).await;
             self.hand_in(handle, answer, |state, answer| state.controller.apply_usage(answer));
         }
     }
@@ -212,16 +214,16 @@ impl Broker {
     }
 
     /// All topics that lie in its log directories and are not served; none where it cannot say yet.
-    async fn disk_topics(&self) -> Option<disk_topics::Answer> {
-        let (mut question, mut all) = (disk_topics::Question::default(), BTreeMap::new());
+    async fn disk_topics(&self) -> Option<disk_topics::Response> {
+        let (mut question, mut all) = (disk_topics::Request::default(), BTreeMap::new());
         loop {
             let answer =
-                self.ask(&question.encode(), disk_topics::Answer::decode, |answer| answer.broker).await?;
+                self.ask(&question.encode(), disk_topics::Response::decode, |answer| answer.broker).await?;
             let topics = answer.topics?;
             question.after = topics.keys().next_back().copied();
             all.extend(topics);
             if !answer.more || question.after.is_none() {
-                return Some(disk_topics::Answer { topics: Some(all), ..answer });
+                return Some(disk_topics::Response { topics: Some(all), ..answer });
             }
         }
     }
@@ -229,17 +231,17 @@ impl Broker {
     /// The generation of its logs, if it answers at once.
     async fn confirm(&self) -> Option<(i32, Generation)> {
         // A question about no partition: the answer names the broker and its logs.
-        let question = known_states::Question::default().encode();
+        let question = known_states::Request::default().encode();
         let frame = timeout(SHORT_PATIENCE, self.exchange(&question, MAX_FRAME)).await.ok()?.ok()?;
-        let answer = known_states::Answer::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
+        let answer = known_states::Response::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
         Some((self.id, answer.generation))
     }
 
     async fn report_on_mirrors(&self) -> Option<(i32, Vec<MirrorReport>)> {
-        let question = mirrors::Question {}.encode();
+        let question = mirrors::Request {}.encode();
         let frame =
-            timeout(REPORT_TIMEOUT, self.exchange(&question, mirrors::MAX_ANSWER)).await.ok()?.ok()?;
-        let answer = mirrors::Answer::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
+            timeout(REPORT_TIMEOUT, self.exchange(&question, mirrors::MAX_RESPONSE)).await.ok()?.ok()?;
+        let answer = mirrors::Response::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
         Some((self.id, answer.mirrors))
     }
 
@@ -247,7 +249,7 @@ impl Broker {
     async fn ask<T>(
         &self,
         question: &[u8],
-        decode: impl FnOnce(&[u8]) -> Result<T, Unreadable>,
+        decode: impl FnOnce(&[u8]) -> Result<T, DecodeError>,
         answers: impl FnOnce(&T) -> i32,
     ) -> Option<T> {
         let broker = self.id;

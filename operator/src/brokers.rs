@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::broker::{self, Broker, Liveness};
-use milena_controller::lease::{Instant, Leases, Sight, Verdict};
+use milena_controller::lease::{Instant, LeaseSnapshot, Leases, Verdict};
 use milena_crds::{KafkaPartitions, names, partition::Offline};
 use milena_internal::introduction::members::{Members, Registration};
 use milena_internal::{Endpoint, PublicKey};
@@ -200,7 +200,7 @@ impl Brokers {
         let Some((id, said)) = read(cluster, lease) else { return false };
         let before = self.liveness(id, now);
         let Facts { epoch, is_held, .. } = said.facts;
-        let sight = Sight { epoch, stamp: &said.stamp, duration: said.duration.max(SHORTEST) };
+        let sight = LeaseSnapshot { epoch, stamp: &said.stamp, duration: said.duration.max(SHORTEST) };
         self.leases.observe(id, &sight, live, now);
         let record = self.records.entry(id).or_default();
         if is_held && record.said.as_ref().is_none_or(|before| before.stamp != said.stamp) {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
-use milena_controller::{Answer, Brokers, Plan};
+use milena_controller::{Brokers, HandledAnnotation, Plan};
 use milena_crds::partition::Generation;
 use milena_crds::{KafkaCluster, names};
 use tokio::sync::mpsc;
@@ -194,7 +194,7 @@ impl Task {
     }
 
     /// Takes requests out that are carried out; answers how long to wait after what failed.
-    async fn take_out_answered(&self, answers: Vec<Answer>) -> Duration {
+    async fn take_out_answered(&self, answers: Vec<HandledAnnotation>) -> Duration {
         let mut wait = Duration::ZERO;
         for answer in answers {
             if let Err(error) = annotations::take_out_answered(&self.context, &self.handle, &answer).await {

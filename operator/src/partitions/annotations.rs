@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use kube::Resource as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
-use milena_controller::{Answer, WishesDone};
+use milena_controller::{HandledAnnotation, HandledElectionRequest};
 use milena_crds::balance::Pinned;
 use milena_crds::elections::Wish;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
@@ -26,8 +26,12 @@ const CONCURRENT_ANNOTATION_WRITES: usize = 16;
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Takes out a request that the plan has carried out.
-pub async fn take_out_answered(context: &Context, handle: &Handle, answer: &Answer) -> Result<(), Error> {
-    let Answer { topic, uid, annotation, value, placed } = answer;
+pub async fn take_out_answered(
+    context: &Context,
+    handle: &Handle,
+    answer: &HandledAnnotation,
+) -> Result<(), Error> {
+    let HandledAnnotation { topic, uid, annotation, value, placed } = answer;
     let done = Done {
         namespace: &handle.name.0,
         name: topic,
@@ -70,14 +74,14 @@ async fn pin(context: &Context, done: &Done<'_>, placed: &BTreeSet<i32>) -> Resu
 }
 
 /// Takes out requests for elections that were held or cannot be, while the next plans are made.
-pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec<WishesDone>) {
+pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec<HandledElectionRequest>) {
     let all = futures::stream::iter(done).map(|done| take_out_election(&context, &handle, done));
     all.buffer_unordered(CONCURRENT_ANNOTATION_WRITES).for_each(|()| std::future::ready(())).await;
     handle.wake_partitions.notify_one();
 }
 
-async fn take_out_election(context: &Context, handle: &Handle, done: WishesDone) {
-    let WishesDone { name, uid, text, refused } = &done;
+async fn take_out_election(context: &Context, handle: &Handle, done: HandledElectionRequest) {
+    let HandledElectionRequest { name, uid, text, refused } = &done;
     // What could not be held may be asked for again.
     let is_refused = |one: &&str| one.parse::<Wish>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();
@@ -101,7 +105,7 @@ async fn take_out_election(context: &Context, handle: &Handle, done: WishesDone)
     if let Ok(topic) = topic {
         state.controller.take_topic_answer(Arc::new(topic));
     }
-    state.controller.wishes_done(name);
+    state.controller.election_request_done(name);
 }
 
 /// Takes out the annotation that declares a restore of etcd: the newest state of everything is put back.

@@ -13,7 +13,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use milena_crds::namespaces::NamespaceRights;
 use milena_crds::{KafkaCluster, KafkaClusterSpec};
-use milena_internal::lag::{Answer, GroupName, MAX_ANSWER, Position, Question};
+use milena_internal::lag::{GroupName, MAX_RESPONSE, Position, Request, Response};
 use milena_internal::read_frame;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
@@ -111,13 +111,13 @@ struct Brokers<'a> {
 impl Brokers<'_> {
     /// Where the group stands, as the first broker says that has it. Groups of other namespaces than `only_of` are as if they were not there.
     async fn positions(&self, query: &Query, only_of: Option<&str>) -> Result<Vec<Position>, Refusal> {
-        let question = Question::Offsets { group: query.group.clone(), topic: query.topic.clone() };
+        let question = Request::Offsets { group: query.group.clone(), topic: query.topic.clone() };
         let mut answers: FuturesUnordered<_> =
             self.processes.keys().map(|id| self.ask(*id, &question)).collect();
         let mut failure = self.processes.is_empty().then(|| "no broker runs".to_owned());
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(Answer::Offsets { group, is_share_group, positions })
+                Ok(Response::Offsets { group, is_share_group, positions })
                     if only_of.is_none_or(|namespace| is_group_of(namespace, &group)) =>
                 {
                     return match &query.topic {
@@ -173,8 +173,8 @@ impl Brokers<'_> {
             by_leader.entry(leader.ok_or_else(leaderless)?).or_default().push(position);
         }
         let parts = by_leader.into_iter().map(|(id, positions)| async move {
-            match self.ask(id, &Question::Behind { positions, with_age }).await? {
-                Answer::Behind { records, age_ms } => Ok((records, age_ms)),
+            match self.ask(id, &Request::Behind { positions, with_age }).await? {
+                Response::Behind { records, age_ms } => Ok((records, age_ms)),
                 _ => Err(format!("broker {id} answers another question")),
             }
         });
@@ -184,10 +184,10 @@ impl Brokers<'_> {
             .fold((0, 0), |(sum, most), (records, age_ms)| (records.saturating_add(sum), age_ms.max(most))))
     }
 
-    async fn ask(&self, id: i32, question: &Question) -> Result<Answer, String> {
+    async fn ask(&self, id: i32, question: &Request) -> Result<Response, String> {
         let answer = timeout(LAG_QUESTION_TIMEOUT, self.exchange(id, question)).await;
         match answer.unwrap_or_else(|late| Err(late.into())) {
-            Ok(Answer::Unknown(why)) => Err(format!("broker {id}: {why}")),
+            Ok(Response::Unknown(why)) => Err(format!("broker {id}: {why}")),
             Ok(answer) => Ok(answer),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(format!("broker {id} hangs up, as those of earlier releases do"))
@@ -196,7 +196,7 @@ impl Brokers<'_> {
         }
     }
 
-    async fn exchange(&self, id: i32, question: &Question) -> io::Result<Answer> {
+    async fn exchange(&self, id: i32, question: &Request) -> io::Result<Response> {
         let known = self.processes.get(&id).and_then(|process| process.address().zip(process.internal));
         let (address, endpoint) = known.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let ProbeOutcome::Listens(stream) = probe(address).await else {
@@ -205,6 +205,6 @@ impl Brokers<'_> {
         let mut stream = self.identity.present(stream, id, endpoint).await?;
         stream.write_all(&question.encode()).await?;
         stream.flush().await?;
-        Answer::decode(&read_frame(&mut stream, MAX_ANSWER).await?).map_err(io::Error::other)
+        Response::decode(&read_frame(&mut stream, MAX_RESPONSE).await?).map_err(io::Error::other)
     }
 }

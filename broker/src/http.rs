@@ -1,16 +1,14 @@
 //! Probes, metrics and the page over HTTP.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Body as _, Bytes, Incoming},
     header::CONTENT_TYPE,
-    server::conn::http1,
-    service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_http::ServerConfig;
 use milena_net::{Listener, Places};
 use milena_node::memory::HTTP_RESPONSES;
 use milena_page::Page;
@@ -26,8 +24,8 @@ const MAX_CONNECTIONS: usize = 256;
 const MAX_PAGE_REQUESTS: usize = 16;
 /// The same for what brings a body. Whoever sends one slowly holds up nobody who only looks.
 const MAX_PAGE_CHANGES: usize = 4;
-/// Maximum size of a request's headers in bytes, including tokens and the cookies of proxies.
-const MAX_HEAD_BYTES: usize = 64 * 1024;
+/// A request's headers may include tokens and the cookies of proxies.
+const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 
 /// Everything that is served.
 struct Site {
@@ -61,14 +59,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
         };
         let (site, place) = (site.clone(), places.enter(MAX_CONNECTIONS, connection.peer().remote.ip()));
         tokio::spawn(async move {
-            let answer = service_fn(move |request| {
-                let site = site.clone();
-                async move { Ok::<_, Infallible>(site.answer(request).await) }
-            });
-            let http = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .max_buf_size(MAX_HEAD_BYTES)
-                .serve_connection(TokioIo::new(connection), answer);
+            let http = HTTP.serve(connection, |request| site.answer(request));
             tokio::select! {
                 ended = http => if let Err(error) = ended {
                     debug!(%error, "HTTP connection ended");

@@ -8,11 +8,11 @@ use futures::{
     FutureExt as _,
     future::{BoxFuture, join_all},
 };
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::{Request, body::Bytes, client::conn::http1, header::HOST};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
+use hyper::{Request, header::HOST};
 use milena_admin::{Config, host_and_port};
 use milena_crds::names;
+use milena_http::Connection;
 use milena_node::{memory, node::Node};
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
@@ -137,18 +137,11 @@ fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
 async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
     let ask = async {
         let tcp = TcpStream::connect((pod.as_ref(), names::HTTP_PORT)).await.ok()?;
-        let (mut requests, connection) = http1::handshake(TokioIo::new(tcp)).await.ok()?;
         let host = host_and_port(&pod, names::HTTP_PORT);
-        let request = Request::get("/traffic").header(HOST, host).body(Empty::<Bytes>::new()).ok()?;
-        let exchange = async {
-            let response = requests.send_request(request).await.ok()?;
-            let body = Limited::new(response.into_body(), MAX_TRAFFIC_BYTES).collect().await.ok()?;
-            Traffic::decode(&body.to_bytes())
-        };
-        tokio::select! {
-            answer = exchange => answer,
-            _ = connection => None,
-        }
+        let request = Request::get("/traffic").header(HOST, host).body(Full::default()).ok()?;
+        let mut connection = Connection::new(tcp).await.ok()?;
+        let response = connection.send(request, MAX_TRAFFIC_BYTES).await.ok()?;
+        Traffic::decode(response.body())
     };
     timeout(TRAFFIC_TIMEOUT, ask).await.ok().flatten()
 }

@@ -1,7 +1,6 @@
 //! /livez, /readyz and /metrics, and how the operator takes connections.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -10,9 +9,8 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::CONTENT_TYPE;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_http::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -23,6 +21,7 @@ use crate::metrics::Metrics;
 const MAX_CONNECTIONS: usize = 256;
 /// How long a client may take to send a request's head.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+const HTTP: ServerConfig = ServerConfig { head_timeout: HEAD_TIMEOUT, ..ServerConfig::DEFAULT };
 /// Media type of the OpenMetrics text format.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -44,8 +43,8 @@ pub async fn serve(address: SocketAddr, pages: Pages) -> io::Result<SocketAddr> 
     listen(address, move |stream| {
         let pages = pages.clone();
         async move {
-            let service = service_fn(move |request| std::future::ready(answer(&request, &pages)));
-            if let Err(error) = connection().serve_connection(TokioIo::new(stream), service).await {
+            let handle = move |request| std::future::ready(answer(&request, &pages));
+            if let Err(error) = HTTP.serve(stream, handle).await {
                 tracing::debug!(%error, "an HTTP connection broke");
             }
         }
@@ -55,9 +54,7 @@ pub async fn serve(address: SocketAddr, pages: Pages) -> io::Result<SocketAddr> 
 
 /// How HTTP is spoken on a connection.
 pub fn connection() -> http1::Builder {
-    let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    builder
+    HTTP.builder()
 }
 
 /// Takes the address and serves each connection from a task of its own. `[::]` stands for both families, as far as the machine has them.
@@ -108,12 +105,12 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-fn answer(request: &Request<Incoming>, pages: &Pages) -> Result<Response<Full<Bytes>>, Infallible> {
+fn answer(request: &Request<Incoming>, pages: &Pages) -> Response<Full<Bytes>> {
     let (status, kind, body) = page(request.method(), request.uri().path(), pages);
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(kind));
-    Ok(response)
+    response
 }
 
 fn page(method: &Method, path: &str, pages: &Pages) -> (StatusCode, &'static str, String) {

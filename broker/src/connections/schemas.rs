@@ -2,17 +2,15 @@
 
 mod door;
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Body as _, Bytes, Incoming},
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
-    server::conn::http1,
-    service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_http::ServerConfig;
 use milena_internal::schemas::Question;
 use milena_net::{Connection, Listener, Places};
 use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
@@ -29,8 +27,8 @@ use door::{Doors, Visitor};
 
 /// Connections at a time. One more takes the place of another, whose client connects again.
 const MAX_CONNECTIONS: usize = 1024;
-/// Longest head of a request: a token has to fit.
-const MAX_HEAD_BYTES: usize = 64 * 1024;
+/// A request's headers may include a token.
+const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 /// Longest body. `max.message.bytes` of the topic limits what is stored.
 const MAX_BODY_BYTES: usize = 8 << 20;
 /// Longer bodies are read and parsed [`MAX_LONG_BODIES`] at a time.
@@ -93,13 +91,8 @@ impl Port {
             (connection, visitor)
         };
         let visitor = &visitor;
-        let answer =
-            service_fn(
-                |request| async move { Ok::<_, Infallible>(respond(self.answer(visitor, request).await)) },
-            );
-        let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new()).max_buf_size(MAX_HEAD_BYTES);
-        http.serve_connection(TokioIo::new(connection), answer).await.map_err(io::Error::other)
+        let handle = |request| async move { respond(self.answer(visitor, request).await) };
+        HTTP.serve(connection, handle).await.map_err(io::Error::other)
     }
 
     async fn answer(&self, visitor: &Visitor, request: Request<Incoming>) -> Reply {
@@ -168,12 +161,11 @@ async fn read_body(body: Incoming) -> Result<String, Error> {
     }
     // The body is copied several times before its schema is parsed.
     let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
-    let read = timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await;
+    let read = timeout(BODY_TIMEOUT, milena_http::read_body(body, limit)).await;
     let read = read.map_err(|_| Error::new(408, format!("No whole body within {BODY_TIMEOUT:?}")))?;
     let bytes =
         read.map_err(|_| Error::new(413, format!("The body is cut short, or longer than {limit} bytes")))?;
-    String::from_utf8(bytes.to_bytes().into())
-        .map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))
+    String::from_utf8(bytes.into()).map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))
 }
 
 fn respond(Reply { status, body }: Reply) -> Response<Full<Bytes>> {

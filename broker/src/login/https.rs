@@ -1,16 +1,10 @@
 //! Documents of an issuer, over HTTPS.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::Empty;
 use hyper::{Uri, body::Bytes, http::uri::InvalidUri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
-use milena_certificates::{Servers, read_certificates};
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use milena_http::{Client, ClientConfig, error_chain, read_body};
 
 /// Longest document, in bytes.
 const MAX_DOCUMENT: usize = 1 << 20;
@@ -18,7 +12,7 @@ const MAX_DOCUMENT: usize = 1 << 20;
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Reads documents of servers whose certificates are believed.
-pub struct Https(Client<HttpsConnector<HttpConnector>, Empty<Bytes>>);
+pub struct Https(Client<Empty<Bytes>>);
 
 impl Https {
     /// Believes these authorities, in PEM; without them those that this machine believes, or browsers where it has none.
@@ -26,25 +20,9 @@ impl Https {
     /// # Errors
     /// There is no certificate in them.
     pub fn new(authorities: Option<&str>) -> Result<Https, String> {
-        let trusted = match authorities {
-            Some(pem) => read_certificates(pem.as_bytes())
-                .map_err(|error| format!("tlsTrustedCertificates: {error}"))?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        let builder = ClientConfig::builder_with_provider(ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?;
-        let builder = match Servers::new(trusted) {
-            Ok(servers) => builder.dangerous().with_custom_certificate_verifier(Arc::new(servers)),
-            Err(error) if authorities.is_some() => return Err(format!("tlsTrustedCertificates: {error}")),
-            Err(_) => builder
-                .with_root_certificates(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }),
-        };
-        let config = builder.with_no_client_auth();
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(config).https_only().enable_http1().build();
-        let mut client = Client::builder(TokioExecutor::new());
-        Ok(Https(client.pool_idle_timeout(IDLE).build(connector)))
+        let config =
+            ClientConfig { ca_pem: authorities, https_only: true, connect_timeout: None, idle_timeout: IDLE };
+        config.build().map(Https).map_err(|error| format!("tlsTrustedCertificates: {error}"))
     }
 
     /// The document at an address.
@@ -55,20 +33,14 @@ impl Https {
         let uri: Uri = place.parse().map_err(|error: InvalidUri| error.to_string())?;
         // What stands before an @ may be a password.
         let place = format!("{}{}", uri.host().unwrap_or_default(), uri.path());
-        let answer = self.0.get(uri).await.map_err(|error| format!("{place}: {}", causes(&error)))?;
+        let answer = self.0.get(uri).await.map_err(|error| format!("{place}: {}", error_chain(&error)))?;
         let status = answer.status();
         if !status.is_success() {
             return Err(format!("{place}: {status}"));
         }
-        let body = Limited::new(answer.into_body(), MAX_DOCUMENT).collect().await;
-        body.map(|body| body.to_bytes().to_vec()).map_err(|error| format!("{place}: {error}"))
+        let body = read_body(answer.into_body(), MAX_DOCUMENT).await;
+        body.map(Vec::from).map_err(|error| format!("{place}: {error}"))
     }
-}
-
-/// hyper's own words say only that something went wrong.
-fn causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(Some(error), |cause| cause.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 #[cfg(test)]

@@ -1,17 +1,15 @@
 //! The small endpoint by which librdkafka gets on with settings alone: it wants to have its token from an OAuth server
 //! (RFC 7523), and gets back the one that it brings, once that is found valid.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Bytes, Incoming},
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
-    server::conn::http1,
-    service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_http::{ServerConfig, read_body};
 use milena_net::Peer;
 use serde_json::json;
 use tokio::{
@@ -27,8 +25,8 @@ const PATH: &str = "/token";
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 /// Longest question, in bytes: a token in a form.
 const MAX_FORM: usize = 128 * 1024;
-/// Most that is kept of a question's head.
-const MAX_HEAD: usize = 16 * 1024;
+const HTTP: ServerConfig =
+    ServerConfig { max_head_bytes: 16 * 1024, keep_alive: false, ..ServerConfig::DEFAULT };
 
 /// Answers the questions of one connection.
 ///
@@ -39,13 +37,7 @@ pub async fn serve(
     logins: Arc<Logins>,
     peer: Arc<Peer>,
 ) -> Result<(), hyper::Error> {
-    let answer = service_fn(move |request| {
-        let (logins, peer) = (logins.clone(), peer.clone());
-        async move { Ok::<_, Infallible>(answer(&logins, &peer, request).await) }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).max_buf_size(MAX_HEAD).keep_alive(false);
-    http.serve_connection(TokioIo::new(connection), answer).await
+    HTTP.serve(connection, |request| answer(&logins, &peer, request)).await
 }
 
 async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
@@ -55,10 +47,10 @@ async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Res
     if request.method() != Method::POST {
         return refused(StatusCode::METHOD_NOT_ALLOWED, "invalid_request", "POST is served here");
     }
-    let Ok(form) = Limited::new(request.into_body(), MAX_FORM).collect().await else {
+    let Ok(form) = read_body(request.into_body(), MAX_FORM).await else {
         return refused(StatusCode::PAYLOAD_TOO_LARGE, "invalid_request", "the form is too long");
     };
-    let token = match asserted(&form.to_bytes()) {
+    let token = match asserted(&form) {
         Ok(token) => token,
         Err((error, why)) => return refused(StatusCode::BAD_REQUEST, error, why),
     };

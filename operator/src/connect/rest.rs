@@ -1,14 +1,13 @@
 //! HTTP requests to workers and brokers, and the answers of Kafka Connect's REST interface.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
+use milena_http::{BoxError, Connection};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -79,7 +78,7 @@ async fn exchange(
     method: Method,
     path: &str,
     body: Option<&Value>,
-) -> Result<(u16, Bytes), Box<dyn Error + Send + Sync>> {
+) -> Result<(u16, Bytes), BoxError> {
     let request = Request::builder()
         .method(method)
         .uri(path)
@@ -87,12 +86,7 @@ async fn exchange(
         .header(CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default())))?;
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async move {
-        let answer = sender.send_request(request).await?;
-        let status = answer.status().as_u16();
-        Ok((status, Limited::new(answer.into_body(), MAX_ANSWER).collect().await?.to_bytes()))
-    };
-    // The connection ends with its sender, and its errors are those of the answer.
-    tokio::join!(answer, connection).0
+    let mut connection = Connection::new(stream).await?;
+    let response = connection.send(request, MAX_ANSWER).await?;
+    Ok((response.status().as_u16(), response.into_body()))
 }

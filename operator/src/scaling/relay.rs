@@ -1,16 +1,15 @@
 //! A replica that waits has the one that works answer for it.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use kube::ResourceExt as _;
+use milena_http::{BoxError, Connection};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -42,7 +41,7 @@ async fn ask(
     context: &Context,
     credentials: &Credentials,
     uri: &Uri,
-) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
+) -> Result<(StatusCode, Bytes), BoxError> {
     let secret = within(secrets(context).get(&object_name(context))).await?;
     let address: SocketAddr =
         secret.annotations().get(WORKING_REPLICA).ok_or("there is none yet")?.parse()?;
@@ -53,11 +52,7 @@ async fn ask(
     let request = Request::get(uri.clone()).header(HOST, &host).body(Full::<Bytes>::default())?;
     let stream =
         TlsConnector::from(Arc::clone(&credentials.client)).connect(host.try_into()?, stream).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async move {
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok((head.status, Limited::new(body, MAX_RELAYED_BYTES).collect().await?.to_bytes()))
-    };
-    // The connection ends with its sender, and its errors are those of the answer.
-    tokio::join!(answer, connection).0
+    let mut connection = Connection::new(stream).await?;
+    let response = connection.send(request, MAX_RELAYED_BYTES).await?;
+    Ok((response.status(), response.into_body()))
 }

@@ -10,12 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Method, Request, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
+use hyper::{Method, Request, header};
+use milena_http::{Connection, error_chain};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -32,7 +33,10 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MAX_REGISTRY_ANSWER: usize = 32 << 20;
 /// So long a registry that fails is asked again: it may be electing its writer.
 const REGISTRY_PATIENCE: Duration = Duration::from_secs(10);
-const REGISTRY_RETRY_WAIT: Duration = Duration::from_millis(250);
+const REGISTRY_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_millis(500))
+    .without_max_times();
 
 /// A registry that can be asked. Copies share their connections.
 #[derive(Clone)]
@@ -50,7 +54,7 @@ struct RegistryState {
 }
 
 struct HttpConnection {
-    requests: http1::SendRequest<Full<Bytes>>,
+    requests: Connection,
     url: RegistryUrl,
     authorization: Option<String>,
 }
@@ -116,10 +120,11 @@ impl Registry {
     fn persist<'a>(&'a self, method: Method, target: &'a str, body: Bytes) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             let end = Instant::now() + self.0.config.patience.min(REGISTRY_PATIENCE);
+            let mut waits = REGISTRY_RETRY_WAITS.build();
             loop {
                 match self.ask_once(&method, target, &body).await {
                     Ok((200..300, answer)) => return Ok(answer),
-                    Ok((500.., _)) if Instant::now() < end => sleep(REGISTRY_RETRY_WAIT).await,
+                    Ok((500.., _)) if Instant::now() < end => sleep(waits.next().unwrap_or_default()).await,
                     Ok((status, answer)) => return Err(read_refusal(&self.name(), status, &answer)),
                     Err(error) => {
                         self.0.is_lost.store(true, Ordering::Relaxed);
@@ -170,10 +175,11 @@ impl Registry {
         let request = request
             .body(Full::new(body.clone()))
             .map_err(|error| Error::Setting(format!("no request to a registry can have this: {error}")))?;
-        let answer = timeout(self.0.config.answer, send(requests, request)).await;
+        let answer = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_ANSWER)).await;
         let answer = answer
-            .unwrap_or_else(|_| Err("it takes too long".to_owned()))
-            .map_err(|reason| Error::Lost { address: name_of(url), reason })?;
+            .unwrap_or_else(|_| Err("it takes too long".into()))
+            .map(|response| (response.status().as_u16(), response.into_body()))
+            .map_err(|error| Error::Lost { address: name_of(url), reason: error_chain(&*error) })?;
         if answer.0 != 401 {
             self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
         }
@@ -206,17 +212,13 @@ impl Registry {
         Err(first.unwrap_or_else(|| Error::Setting("schema.registry.url names no registry".to_owned())))
     }
 
-    async fn open(&self, url: &RegistryUrl) -> io::Result<http1::SendRequest<Full<Bytes>>> {
+    async fn open(&self, url: &RegistryUrl) -> io::Result<Connection> {
         let mut stream = self.0.dial.dial_registry(&url.endpoint).await?;
         if let Some(encryption) = self.0.encryption.as_ref().filter(|_| url.has_tls) {
             let encrypted = encryption.encrypt(stream, &url.endpoint).await;
             stream = encrypted.map_err(|error| io::Error::other(format!("TLS: {error}")))?;
         }
-        let (requests, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // It ends when `requests` is dropped.
-        tokio::spawn(connection);
-        Ok(requests)
+        Connection::new(stream).await.map_err(io::Error::other)
     }
 
     /// What messages call it.
@@ -227,19 +229,6 @@ impl Registry {
 
 fn name_of(url: &RegistryUrl) -> String {
     format!("the schema registry at {url}")
-}
-
-async fn send(
-    requests: &mut http1::SendRequest<Full<Bytes>>,
-    request: Request<Full<Bytes>>,
-) -> std::result::Result<(u16, Bytes), String> {
-    requests.ready().await.map_err(|error| error.to_string())?;
-    let response = requests.send_request(request).await.map_err(|error| error.to_string())?;
-    let status = response.status().as_u16();
-    match Limited::new(response.into_body(), MAX_REGISTRY_ANSWER).collect().await {
-        Ok(body) => Ok((status, body.to_bytes())),
-        Err(error) => Err(error.to_string()),
-    }
 }
 
 /// The value of the header `Authorization`.

@@ -1,0 +1,24 @@
+//! The HTTP/1.1 client and server setup of Milena's programs.
+//!
+//! [`ClientConfig`] builds a pooled client for URLs. [`Connection`] sends requests over a stream that the caller has opened,
+//! such as a port-forward. [`ServerConfig`] serves an accepted connection.
+
+mod client;
+mod server;
+
+use std::{error::Error, iter::successors};
+
+pub use client::{Client, ClientConfig, Connection, read_body};
+pub use server::ServerConfig;
+
+/// An error of any type.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// Formats an error with all its causes, because hyper's own messages omit them.
+pub fn error_chain(error: &dyn Error) -> String {
+    let causes = successors(error.source(), |&cause| cause.source()).map(ToString::to_string);
+    causes.fold(
+        error.to_string(),
+        |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
+    )
+}

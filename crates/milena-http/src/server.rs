@@ -1,0 +1,60 @@
+//! The server side of a connection.
+
+use std::{convert::Infallible, time::Duration};
+
+use http_body_util::Full;
+use hyper::{
+    Request, Response,
+    body::{Bytes, Incoming},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The smallest buffer that hyper accepts, in bytes.
+const MIN_HEAD_BYTES: usize = 8192;
+
+/// Limits of an HTTP server's connections.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerConfig {
+    /// Maximum size of a request line with its headers, in bytes.
+    pub max_head_bytes: usize,
+    /// Time limit for receiving the headers of a request.
+    pub head_timeout: Duration,
+    /// Whether a connection may carry more than one request.
+    pub keep_alive: bool,
+}
+
+impl ServerConfig {
+    /// The defaults of hyper.
+    pub const DEFAULT: ServerConfig =
+        ServerConfig { max_head_bytes: 408 * 1024, head_timeout: Duration::from_secs(30), keep_alive: true };
+
+    /// Returns hyper's connection builder with these limits.
+    pub fn builder(self) -> http1::Builder {
+        let mut builder = http1::Builder::new();
+        builder
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.head_timeout)
+            .max_buf_size(self.max_head_bytes.max(MIN_HEAD_BYTES))
+            .keep_alive(self.keep_alive);
+        builder
+    }
+
+    /// Passes each request on the stream to `handle`, until the connection closes.
+    ///
+    /// # Errors
+    /// The connection failed, or the client exceeded a limit.
+    pub async fn serve<F: Future<Output = Response<Full<Bytes>>>>(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        handle: impl Fn(Request<Incoming>) -> F,
+    ) -> hyper::Result<()> {
+        let service = service_fn(move |request| {
+            let response = handle(request);
+            async move { Ok::<_, Infallible>(response.await) }
+        });
+        self.builder().serve_connection(TokioIo::new(stream), service).await
+    }
+}

@@ -1,15 +1,17 @@
-//! Checks that a YAML text fits in memory before `serde_yaml` deserializes it. No I/O.
+//! Checks that a YAML text fits in memory before `serde_yaml` deserializes it, and streams YAML with line numbers. No I/O.
 //!
 //! `serde_yaml` limits how often aliases are followed but not how much they expand to, so a few kilobytes can stand for
 //! gigabytes. It also buffers all events of a document, which takes a hundred times the length of a dense text.
 
+mod events;
 mod expansion;
 
 use std::sync::OnceLock;
 
-use granit_parser::{Event, Parser};
 use serde::de::{Error as _, IgnoredAny};
 use serde_yaml::Error;
+
+pub use events::{Event, Events, SyntaxError};
 
 /// Bytes that any file may expand to.
 const BASE_ALLOWANCE: usize = 32 << 20;
@@ -91,10 +93,11 @@ impl Budget {
         }
         // That estimate is far too high for a schema inside a string, so count exactly with a streaming parser.
         let mut nodes = 0;
-        Parser::new_from_str(text).all(|event| {
+        Events::new(text).all(|event| {
             match event {
                 Ok((Event::MappingStart(..), _)) => nodes += 3,
-                Ok((event, _)) => nodes += usize::from(event.is_node()),
+                Ok((Event::Scalar { .. } | Event::SequenceStart(_) | Event::Alias(_), _)) => nodes += 1,
+                Ok(_) => {}
                 Err(_) => return false,
             }
             nodes < max_nodes

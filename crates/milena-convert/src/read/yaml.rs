@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use granit_parser::{Event, Parser, ScalarStyle, StrInput};
+use milena_yaml::{Event, Events, SyntaxError};
 use serde::de::IgnoredAny;
 
 use super::{map, scalar};
@@ -26,8 +26,8 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
     let text: String = text.split_inclusive('\n').map(as_meant).collect();
     let mut objects = Vec::new();
     for (lines_before, piece) in pieces(&text) {
-        let parser = Parser::new_from_str(piece);
-        let mut reader = Reader { parser, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
+        let events = Events::new(piece);
+        let mut reader = Reader { events, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
         reader.documents(&mut objects).map_err(|(line, why)| {
             // What is wrong with the end of a line is noticed in the next one, and the other way round.
             let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
@@ -64,7 +64,7 @@ fn pieces(text: &str) -> Vec<(usize, &str)> {
 }
 
 struct Reader<'a> {
-    parser: Parser<'a, StrInput<'a>>,
+    events: Events<'a>,
     lines_before: usize,
     anchors: HashMap<usize, Node>,
     alias_bytes: usize,
@@ -81,18 +81,12 @@ impl<'a> Reader<'a> {
     }
 
     fn next(&mut self) -> Result<(Event<'a>, usize), Wrong> {
-        loop {
-            match self.parser.next() {
-                Some(Ok((event, _))) if !is_structure(&event) => {}
-                Some(Ok((event, span))) => return Ok((event, self.lines_before + span.start.line())),
-                Some(Err(error)) => {
-                    return Err((
-                        self.lines_before + error.marker().line(),
-                        format!("this is no YAML: {}", error.info()),
-                    ));
-                }
-                None => return Ok((Event::StreamEnd, self.lines_before)),
+        match self.events.next() {
+            Some(Ok((event, line))) => Ok((event, self.lines_before + line)),
+            Some(Err(SyntaxError { line, message })) => {
+                Err((self.lines_before + line, format!("this is no YAML: {message}")))
             }
+            None => Ok((Event::StreamEnd, self.lines_before)),
         }
     }
 
@@ -103,13 +97,12 @@ impl<'a> Reader<'a> {
             return Err(too_much());
         }
         let (node, anchor) = match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let is_text = style != ScalarStyle::Plain || tag.is_some_and(|tag| tag.suffix() == "str");
-                let value = if is_text { text.as_ref().into() } else { scalar::resolve(&text) };
+            Event::Scalar { text, is_string, anchor } => {
+                let value = if is_string { text.as_ref().into() } else { scalar::resolve(&text) };
                 (Node::new(line, Content::Scalar(value, text.into_owned())), anchor)
             }
-            Event::SequenceStart(_, anchor, _) => (self.list(line, depth)?, anchor),
-            Event::MappingStart(_, anchor, _) => (self.fields(line, depth)?, anchor),
+            Event::SequenceStart(anchor) => (self.list(line, depth)?, anchor),
+            Event::MappingStart(anchor) => (self.fields(line, depth)?, anchor),
             Event::Alias(anchor) => {
                 let node = self.anchors.get(&anchor).ok_or_else(too_much)?;
                 let (bytes, height) = measure(node);
@@ -184,11 +177,6 @@ fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), Wrong>
         ));
     }
     Ok(())
-}
-
-/// Whether it is a value or an end, and no comment, anchor or border of a document.
-fn is_structure(event: &Event<'_>) -> bool {
-    event.is_node() || matches!(event, Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd)
 }
 
 /// About how many bytes a node takes, and how deep it is.

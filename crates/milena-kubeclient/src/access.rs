@@ -1,16 +1,25 @@
 //! Where the API server is, and how a client proves itself to it.
 
-use std::{env, fmt, path::PathBuf, time::Duration};
+use std::{
+    env, fmt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use hyper::Uri;
+use kube::config::{AuthInfo, Config, ExecConfig, InClusterError};
+use serde::Deserialize;
 
-use crate::{Error, Plugin, kubeconfig, pod};
+use crate::{Error, kubeconfig};
 
+/// The environment variable with the host of a pod's own API server.
+pub const SERVICE_HOST: &str = "KUBERNETES_SERVICE_HOST";
+const SERVICE_PORT: &str = "KUBERNETES_SERVICE_PORT";
 /// How long a connection may take, unless it is said.
 const CONNECT: Duration = Duration::from_secs(30);
 
 /// How the API server is reached.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Access {
     /// Its address; requests go below its path, where it has one.
     pub server: Uri,
@@ -18,11 +27,15 @@ pub struct Access {
     pub server_name: Option<String>,
     /// Whose certificates are believed.
     pub trust: Trust,
-    /// What is sent with every request.
+    /// The URL of an HTTP, HTTPS or SOCKS5 proxy, which may contain a password.
+    pub proxy: Option<Secret>,
+    /// Credentials and impersonation, from the kubeconfig's user or the pod's service account.
+    pub user: Box<AuthInfo>,
+    /// A token that replaces the credentials in `user`.
     pub token: Token,
     /// A certificate of the client.
     pub identity: Option<Identity>,
-    /// A program that gives the token or the certificate, in place of those above.
+    /// A credential plugin that replaces all other credentials.
     pub plugin: Option<Box<Plugin>>,
     /// The namespace of this process, or of the kubeconfig's context.
     pub namespace: String,
@@ -67,6 +80,28 @@ pub struct Identity {
     pub key: Secret,
 }
 
+/// A credential plugin: the `exec` section of a kubeconfig's user.
+#[derive(Clone, Default, Deserialize)]
+#[serde(transparent)]
+pub struct Plugin(pub(crate) ExecConfig);
+
+/// Omits arguments and environment variables, which may be secrets.
+impl fmt::Debug for Plugin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.command.fmt(f)
+    }
+}
+
+/// Omits the credentials, because kube's `AuthInfo` would show a plugin's environment.
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Access")
+            .field("server", &self.server)
+            .field("namespace", &self.namespace)
+            .finish_non_exhaustive()
+    }
+}
+
 /// A text that no log shows.
 #[derive(Clone)]
 pub struct Secret(pub String);
@@ -84,6 +119,8 @@ impl Access {
             server,
             server_name: None,
             trust: Trust::System,
+            proxy: None,
+            user: Box::default(),
             token: Token::None,
             identity: None,
             plugin: None,
@@ -100,18 +137,47 @@ impl Access {
     /// # Errors
     /// When there is none of them, or what there is cannot be used.
     pub fn find() -> Result<Access, Error> {
-        if let Some(files) = env::var_os("KUBECONFIG").filter(|files| !files.is_empty()) {
-            let files: Vec<_> = env::split_paths(&files).collect();
-            return kubeconfig::read(&files);
+        Access::select(None, None)
+    }
+
+    /// Works like [`Access::find`], with kubectl's `--kubeconfig` and `--context`.
+    ///
+    /// Unlike `Config::infer`, this never falls back to the pod's cluster when a kubeconfig is broken, because the caller would
+    /// then change the wrong cluster.
+    ///
+    /// # Errors
+    /// There is no configuration, or it is invalid or lacks the context.
+    pub fn select(kubeconfig: Option<&Path>, context: Option<&str>) -> Result<Access, Error> {
+        let files = kubeconfig.map_or_else(kubeconfig::default_files, |file| vec![file.to_owned()]);
+        if !files.is_empty() || context.is_some() {
+            return kubeconfig::read(&files, context);
         }
-        if let Some(home) = env::var_os("HOME") {
-            let file = PathBuf::from(home).join(".kube/config");
-            if file.is_file() {
-                return kubeconfig::read(&[file]);
-            }
-        }
-        let host = env::var(pod::HOST).map_err(|_| Error::Unknown)?;
-        let port = env::var(pod::PORT).map_err(|_| Error::Unknown)?;
-        pod::access(&host, &port, pod::MOUNT.as_ref())
+        let config = Config::incluster().map_err(|error| match error {
+            InClusterError::ReadEnvironmentVariable(_) => Error::Unknown,
+            error => Error::Config(format!("the pod's service account: {error}")),
+        })?;
+        Ok(Access {
+            trust: config.root_cert_file.map_or(Trust::System, Trust::File),
+            user: Box::new(config.auth_info),
+            namespace: config.default_namespace.trim().to_owned(),
+            ..Access::to(config.cluster_url)
+        })
+    }
+
+    /// Returns true if this process runs in a pod and the server is that pod's own API server. Only then do the cluster's
+    /// Service names lead to the right pods.
+    pub fn is_own_cluster(&self) -> bool {
+        let (Ok(own_host), Ok(own_port)) = (env::var(SERVICE_HOST), env::var(SERVICE_PORT)) else {
+            return false;
+        };
+        let host = self.server.host().unwrap_or_default().trim_matches(['[', ']']);
+        let is_own_address =
+            host == own_host && own_port.parse() == Ok(self.server.port_u16().unwrap_or(443));
+        let is_own_service = matches!(
+            host,
+            "kubernetes.default" | "kubernetes.default.svc" | "kubernetes.default.svc.cluster.local"
+        );
+        // Behind a proxy, the same address can belong to another cluster.
+        self.proxy.is_none() && (is_own_address || is_own_service)
     }
 }

@@ -1,9 +1,12 @@
 //! How long a watch that failed waits before it asks again.
 
-use std::time::{Duration, Instant};
+use std::{fmt, time::Duration};
 
-use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
-use kube::runtime::utils::Backoff;
+use backon::ExponentialBuilder;
+use kube::runtime::{
+    utils::{Backoff, ResetTimerBackoff},
+    watcher::ExponentialBackoff,
+};
 
 /// Short at first, for an API server that is back is wanted soon. Chance adds up to as much again to each wait, so that brokers do
 /// not come back all at once.
@@ -15,21 +18,18 @@ const WATCH_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// After so long without a failure the next one is the first again.
 const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 
-/// The waits of one watch: 0.1 s at first, 3 s at most.
-#[derive(Debug, Default)]
-pub struct WatchBackoff {
-    /// When the watch failed last, and the waits that follow.
-    failing: Option<(Instant, ExponentialBackoff)>,
+/// kube's backoff with waits from 0.1 s to 3 s. Its `default_backoff` waits for up to a minute, which would delay failover.
+pub struct WatchBackoff(ResetTimerBackoff<ExponentialBackoff>);
+
+impl Default for WatchBackoff {
+    fn default() -> Self {
+        WatchBackoff(ResetTimerBackoff::new(WATCH_WAITS.into(), FAILURES_FORGOTTEN_AFTER))
+    }
 }
 
-impl WatchBackoff {
-    fn on_failure(&mut self, now: Instant) -> Option<Duration> {
-        let recent = self
-            .failing
-            .take()
-            .filter(|(last, _)| now.saturating_duration_since(*last) <= FAILURES_FORGOTTEN_AFTER);
-        let waits = recent.map_or_else(|| WATCH_WAITS.build(), |(_, waits)| waits);
-        self.failing.insert((now, waits)).1.next()
+impl fmt::Debug for WatchBackoff {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WatchBackoff").finish_non_exhaustive()
     }
 }
 
@@ -37,7 +37,7 @@ impl Iterator for WatchBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        self.on_failure(Instant::now())
+        self.0.next()
     }
 }
 
@@ -50,16 +50,18 @@ impl Backoff for WatchBackoff {
 mod tests {
     use super::*;
 
-    #[test]
-    fn waits_grow_to_their_limit_and_are_short_again_after_a_quiet_time() {
-        let (mut backoff, start) = (WatchBackoff::default(), Instant::now());
-        let mut wait_ms = |now| {
+    #[tokio::test(start_paused = true)]
+    async fn waits_grow_to_their_limit_and_are_short_again_after_a_quiet_time() {
+        let mut backoff = WatchBackoff::default();
+        let mut wait_ms = || {
             backoff.reset();
-            backoff.on_failure(now).unwrap().as_millis()
+            backoff.next().unwrap().as_millis()
         };
-        assert!((50..=100).contains(&wait_ms(start)));
-        assert!((0..10).all(|_| wait_ms(start) <= 3000));
-        assert!(wait_ms(start + FAILURES_FORGOTTEN_AFTER) >= 1500);
-        assert!(wait_ms(start + 3 * FAILURES_FORGOTTEN_AFTER) <= 100);
+        assert!((50..=100).contains(&wait_ms()));
+        assert!((0..10).all(|_| wait_ms() <= 3000));
+        tokio::time::advance(FAILURES_FORGOTTEN_AFTER).await;
+        assert!(wait_ms() >= 1500);
+        tokio::time::advance(2 * FAILURES_FORGOTTEN_AFTER).await;
+        assert!(wait_ms() <= 100);
     }
 }

@@ -1,269 +1,138 @@
-//! The files that tell kubectl where clusters are.
+//! Selects a context from the kubeconfig files that kube has parsed.
 //!
-//! <https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/>
+//! `Config::from_kubeconfig` is not used because it differs from kubectl. It fails if a file in `KUBECONFIG` is missing or if
+//! `NO_PROXY` has an empty entry, and it compares `NO_PROXY` with the proxy's address instead of the server's.
 
 #[cfg(test)]
 mod tests;
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
 };
 
-use k8s_openapi::ByteString;
-use serde::{Deserialize, de::IgnoredAny};
-use serde_json::{Value, json};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use kube::config::{AuthInfo, Cluster, Kubeconfig, KubeconfigError};
+use secrecy::ExposeSecret as _;
 
-use crate::{Access, Error, Identity, Plugin, Secret, Token, Trust};
+use crate::{Access, Error, Identity, Secret, Trust, proxy};
 
-/// Largest file that is read, in bytes.
-const MAX: u64 = 1024 * 1024;
-
-/// The extension of a cluster that is handed to credential plugins.
-const PLUGIN_EXTENSION: &str = "client.authentication.k8s.io/exec";
-
-/// The current context of these files; of what several say, the first counts.
-///
-/// # Errors
-/// When no file can be read, or they do not say what is needed, or want what is not supported.
-pub fn read(files: &[PathBuf]) -> Result<Access, Error> {
-    let mut all = Kubeconfig::default();
-    // As kubectl does it, a file that is not there is passed over, where there are others.
-    for file in files.iter().filter(|file| files.len() == 1 || file.exists()) {
-        all.merge(load(file)?);
+/// Returns the files in `KUBECONFIG`, or else `~/.kube/config` if it exists.
+pub fn default_files() -> Vec<PathBuf> {
+    match env::var_os("KUBECONFIG").filter(|files| !files.is_empty()) {
+        Some(files) => env::split_paths(&files).collect(),
+        None => env::home_dir()
+            .map(|home| home.join(".kube/config"))
+            .filter(|file| file.is_file())
+            .into_iter()
+            .collect(),
     }
-    all.access()
+}
+
+/// Merges the files and selects `context`, or else the current context.
+pub fn read(files: &[PathBuf], context: Option<&str>) -> Result<Access, Error> {
+    let mut merged = Kubeconfig::default();
+    for file in files.iter().filter(|file| files.len() == 1 || file.exists()) {
+        merged = merged.merge(load(file)?).map_err(invalid)?;
+    }
+    let name = context.or(merged.current_context.as_deref());
+    let name =
+        name.ok_or_else(|| invalid("no context is current; choose one with `kubectl config use-context`"))?;
+    let context =
+        merged.contexts.iter().find(|entry| entry.name == name).and_then(|entry| entry.context.clone());
+    let context = context.ok_or_else(|| invalid(format!("there is no context '{name}'")))?;
+    let cluster = merged
+        .clusters
+        .into_iter()
+        .find(|entry| entry.name == context.cluster)
+        .and_then(|entry| entry.cluster);
+    let cluster = cluster.ok_or_else(|| invalid(format!("there is no cluster '{}'", context.cluster)))?;
+    let user = merged.auth_infos.into_iter().find(|entry| Some(&entry.name) == context.user.as_ref());
+    let user = user.and_then(|entry| entry.auth_info).unwrap_or_default();
+    let server = non_empty(cluster.server.as_deref());
+    let server = server.ok_or_else(|| invalid(format!("the cluster '{}' has no server", context.cluster)))?;
+    let namespace = non_empty(context.namespace.as_deref()).unwrap_or("default").to_owned();
+    Ok(Access { namespace, ..access(server, &cluster, user)? })
 }
 
 fn load(path: &Path) -> Result<Kubeconfig, Error> {
-    let failed = |error| Error::File { path: path.to_owned(), error };
-    let size = fs::metadata(path).map_err(failed)?.len();
-    if size > MAX {
-        let message = format!("{} has {size} bytes; at most {MAX} are read", path.display());
-        return Err(Error::Kubeconfig(message));
-    }
-    let text = fs::read_to_string(path).map_err(failed)?;
-    let wrong =
-        |error: serde_yaml::Error| Error::Syntax { path: path.to_owned(), error: without_value(&error) };
-    milena_yaml::check(&text).map_err(wrong)?;
-    let mut file: Kubeconfig = serde_yaml::from_str(&text).map_err(wrong)?;
-    // Paths in it are relative to where it is.
-    let folder = path.parent().unwrap_or(Path::new(""));
-    for path in file.paths() {
-        *path = folder.join(&*path);
-    }
+    let mut file = Kubeconfig::read_from(path).map_err(|error| match error {
+        KubeconfigError::ReadConfig(error, path) => Error::File { path, error },
+        // The parser's message quotes nearby lines, which may contain credentials.
+        KubeconfigError::Parse(error) => {
+            let position =
+                error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
+            let error = format!("invalid YAML or an invalid field{}", position.unwrap_or_default());
+            Error::Syntax { path: path.to_owned(), error }
+        }
+        error => invalid(error),
+    })?;
+    file.current_context.take_if(|name| name.is_empty());
     Ok(file)
 }
 
-/// An error of a place that has something else than was expected, without what it has.
-fn without_value(error: &serde_yaml::Error) -> String {
-    let message = error.to_string();
-    match (message.split_once("invalid "), message.rsplit_once(", expected ")) {
-        (Some((place, _)), Some((_, expected))) => format!("{place}expected {expected}"),
-        _ => message,
-    }
-}
-
-#[derive(Default, Deserialize)]
-struct Kubeconfig {
-    #[serde(rename = "current-context")]
-    current: Option<String>,
-    clusters: Option<Vec<Named<Cluster>>>,
-    contexts: Option<Vec<Named<Context>>>,
-    users: Option<Vec<Named<User>>>,
-}
-
-#[derive(Deserialize)]
-struct Named<T> {
-    name: String,
-    #[serde(alias = "cluster", alias = "context", alias = "user")]
-    item: Option<T>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-struct Context {
-    cluster: Option<String>,
-    user: Option<String>,
-    namespace: Option<String>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct Cluster {
-    server: Option<String>,
-    tls_server_name: Option<String>,
-    insecure_skip_tls_verify: Option<bool>,
-    certificate_authority: Option<PathBuf>,
-    certificate_authority_data: Option<ByteString>,
-    proxy_url: Option<String>,
-    extensions: Option<Value>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct User {
-    token: Option<String>,
-    #[serde(rename = "tokenFile")]
-    token_file: Option<PathBuf>,
-    client_certificate: Option<PathBuf>,
-    client_certificate_data: Option<ByteString>,
-    client_key: Option<PathBuf>,
-    client_key_data: Option<ByteString>,
-    exec: Option<Plugin>,
-    auth_provider: Option<IgnoredAny>,
-    username: Option<String>,
-    #[serde(rename = "as")]
-    impersonates: Option<String>,
-}
-
-impl Kubeconfig {
-    fn merge(&mut self, other: Kubeconfig) {
-        self.current = given(self.current.take()).or(other.current);
-        extend(&mut self.clusters, other.clusters);
-        extend(&mut self.contexts, other.contexts);
-        extend(&mut self.users, other.users);
-    }
-
-    fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        let clusters = items(&mut self.clusters).filter_map(|cluster| cluster.certificate_authority.as_mut());
-        let users = items(&mut self.users).flat_map(|user| {
-            // A command without a slash is looked for in PATH.
-            let command = user.exec.as_mut().map(|plugin| &mut plugin.command);
-            [&mut user.token_file, &mut user.client_certificate, &mut user.client_key]
-                .into_iter()
-                .filter_map(Option::as_mut)
-                .chain(command.filter(|command| command.components().count() > 1))
-        });
-        clusters.chain(users).filter(|path| !path.as_os_str().is_empty())
-    }
-
-    fn access(self) -> Result<Access, Error> {
-        let missing = |what: &str, name: &str| Error::Kubeconfig(format!("there is no {what} '{name}'"));
-        let current = given(self.current).ok_or_else(|| {
-            let advice = "no context is current; choose one with `kubectl config use-context`";
-            Error::Kubeconfig(advice.to_owned())
-        })?;
-        let context = find(self.contexts, &current).ok_or_else(|| missing("context", &current))?;
-        let name = context.cluster.unwrap_or_default();
-        let cluster = find(self.clusters, &name).ok_or_else(|| missing("cluster", &name))?;
-        let user = context.user.and_then(|name| find(self.users, &name)).unwrap_or_default();
-        let server = given(cluster.server.clone())
-            .ok_or_else(|| Error::Kubeconfig(format!("the cluster '{name}' has no server")))?;
-        // What stands before an @ may be a password.
-        let shown = server.rsplit_once('@').map_or(server.as_str(), |(_, place)| place);
-        let mut access = Access::to(server.parse().map_err(|_| Error::Address(shown.to_owned()))?);
-        access.trust = cluster.trust()?;
-        access.server_name = given(cluster.tls_server_name.clone());
-        access.namespace = given(context.namespace).unwrap_or(access.namespace);
-        user.check()?;
-        access.token = user.token();
-        access.identity = user.identity()?;
-        // As with kubectl, a token or certificate in the kubeconfig itself comes first.
-        if let (Some(mut plugin), Token::None, None) = (user.exec, &access.token, &access.identity) {
-            if plugin.command.as_os_str().is_empty() {
-                return Err(Error::Kubeconfig("the credential plugin (exec) has no command".to_owned()));
-            }
-            plugin.cluster = (plugin.provide_cluster_info == Some(true)).then(|| cluster.info(&access.trust));
-            access.plugin = Some(Box::new(plugin));
-        }
-        Ok(access)
-    }
-}
-
-impl Cluster {
-    /// What a credential plugin is told of it.
-    fn info(&self, trust: &Trust) -> Value {
-        let authorities = match trust {
-            Trust::Authorities(pem) => Some(ByteString(pem.clone())),
-            _ => None,
+fn access(server: &str, cluster: &Cluster, mut user: AuthInfo) -> Result<Access, Error> {
+    let mut url = server.to_owned();
+    // kubectl uses plain HTTP for an address such as `localhost:8001`, and sends no credentials to it.
+    if !server.contains("://") {
+        url = format!("http://{server}");
+        user = AuthInfo {
+            impersonate: user.impersonate,
+            impersonate_uid: user.impersonate_uid,
+            impersonate_groups: user.impersonate_groups,
+            impersonate_user_extra: user.impersonate_user_extra,
+            ..AuthInfo::default()
         };
-        let mut extensions = self.extensions.iter().filter_map(Value::as_array).flatten();
-        let own = extensions.find(|one| one.get("name").is_some_and(|name| name == PLUGIN_EXTENSION));
-        let mut info = json!({
-            "server": self.server,
-            "tls-server-name": self.tls_server_name,
-            "insecure-skip-tls-verify": self.insecure_skip_tls_verify,
-            "certificate-authority-data": authorities,
-            "config": own.and_then(|one| one.get("extension")),
-        });
-        if let Value::Object(fields) = &mut info {
-            fields.retain(|_, value| !value.is_null());
-        }
-        info
     }
-
-    fn trust(&self) -> Result<Trust, Error> {
-        if given(self.proxy_url.clone()).is_some() {
-            let message = "proxy-url is not supported here; name a server that is reached without a proxy";
-            return Err(Error::Kubeconfig(message.to_owned()));
-        }
-        if self.insecure_skip_tls_verify == Some(true) {
-            return Ok(Trust::Anyone);
-        }
-        let authorities = bytes(&self.certificate_authority_data, &self.certificate_authority)?;
-        Ok(authorities.map_or(Trust::System, Trust::Authorities))
+    let without_password = server.rsplit_once('@').map_or(server, |(_, address)| address);
+    let mut access = Access::to(url.parse().map_err(|_| Error::Address(without_password.to_owned()))?);
+    access.server_name = non_empty(cluster.tls_server_name.as_deref()).map(str::to_owned);
+    access.proxy = non_empty(cluster.proxy_url.as_deref())
+        .map(str::to_owned)
+        .or_else(|| proxy::from_environment(&access.server, |name| env::var(name).ok()))
+        .map(Secret);
+    access.trust = if cluster.insecure_skip_tls_verify == Some(true) {
+        Trust::Anyone
+    } else {
+        read_pem(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref())?
+            .map_or(Trust::System, Trust::Authorities)
+    };
+    access.identity = take_identity(&mut user)?;
+    if let Some(exec) = user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
+        exec.cluster = Some(cluster.try_into().map_err(invalid)?);
     }
+    access.user = Box::new(user);
+    Ok(access)
 }
 
-impl User {
-    /// Refuses impersonation, and what Kubernetes itself no longer knows.
-    fn check(&self) -> Result<(), Error> {
-        let what = if self.auth_provider.is_some() {
-            "an auth-provider"
-        } else if given(self.username.clone()).is_some() {
-            "a username and password"
-        } else if given(self.impersonates.clone()).is_some() {
-            "impersonation (as)"
-        } else {
-            return Ok(());
-        };
-        Err(Error::Kubeconfig(format!(
-            "{what} is not supported here; give the user a token, as `kubectl create token` makes one for a service \
-             account, a client certificate, or a credential plugin (exec)"
-        )))
-    }
-
-    fn token(&self) -> Token {
-        match (&self.token_file, given(self.token.clone())) {
-            (Some(file), _) if !file.as_os_str().is_empty() => Token::File(file.clone()),
-            (_, Some(token)) => Token::Fixed(Secret(token)),
-            _ => Token::None,
-        }
-    }
-
-    fn identity(&self) -> Result<Option<Identity>, Error> {
-        let Some(certificates) = bytes(&self.client_certificate_data, &self.client_certificate)? else {
-            return Ok(None);
-        };
-        let key = bytes(&self.client_key_data, &self.client_key)?
-            .and_then(|key| String::from_utf8(key).ok())
-            .ok_or_else(|| Error::Kubeconfig("a client certificate has no client key".to_owned()))?;
-        Ok(Some(Identity { certificates, key: Secret(key) }))
-    }
+/// Moves the client certificate out of `user`, because kube rejects the X.509 v1 certificates that `openssl x509 -req` signs.
+fn take_identity(user: &mut AuthInfo) -> Result<Option<Identity>, Error> {
+    let (key_data, key_file) = (user.client_key_data.take(), user.client_key.take());
+    let (data, file) = (user.client_certificate_data.take(), user.client_certificate.take());
+    let Some(certificates) = read_pem(data.as_deref(), file.as_deref())? else { return Ok(None) };
+    let key = read_pem(key_data.as_ref().map(|key| key.expose_secret()), key_file.as_deref())?
+        .and_then(|key| String::from_utf8(key).ok())
+        .ok_or_else(|| invalid("a client certificate has no client key"))?;
+    Ok(Some(Identity { certificates, key: Secret(key) }))
 }
 
-/// What stands in the kubeconfig itself, else in the file that it names.
-fn bytes(data: &Option<ByteString>, file: &Option<PathBuf>) -> Result<Option<Vec<u8>>, Error> {
-    if let Some(ByteString(data)) = data.as_ref().filter(|data| !data.0.is_empty()) {
-        return Ok(Some(data.clone()));
+/// Decodes a `*-data` field, or else reads the file in its sibling field.
+fn read_pem(data: Option<&str>, file: Option<&str>) -> Result<Option<Vec<u8>>, Error> {
+    if let Some(data) = non_empty(data) {
+        return BASE64_STANDARD
+            .decode(data)
+            .map(Some)
+            .map_err(|_| invalid("a certificate or key is not valid base64"));
     }
-    let Some(path) = file.as_ref().filter(|path| !path.as_os_str().is_empty()) else { return Ok(None) };
-    fs::read(path).map(Some).map_err(|error| Error::File { path: path.clone(), error })
+    non_empty(file)
+        .map(|path| fs::read(path).map_err(|error| Error::File { path: path.into(), error }))
+        .transpose()
 }
 
-/// An empty text says nothing.
-fn given(text: Option<String>) -> Option<String> {
+fn non_empty(text: Option<&str>) -> Option<&str> {
     text.filter(|text| !text.is_empty())
 }
 
-fn find<T>(list: Option<Vec<Named<T>>>, name: &str) -> Option<T> {
-    list?.into_iter().find(|named| named.name == name)?.item
-}
-
-fn extend<T>(list: &mut Option<Vec<T>>, more: Option<Vec<T>>) {
-    list.get_or_insert_default().extend(more.unwrap_or_default());
-}
-
-fn items<T>(list: &mut Option<Vec<Named<T>>>) -> impl Iterator<Item = &mut T> {
-    list.iter_mut().flatten().filter_map(|named| named.item.as_mut())
+fn invalid(problem: impl ToString) -> Error {
+    Error::Kubeconfig(problem.to_string())
 }

@@ -1,8 +1,7 @@
 //! The client of the Kubernetes API server, which the operator and the brokers share.
 //!
-//! [`Access`] says where the API server is and how a client proves itself: by a kubeconfig, or by what Kubernetes
-//! mounts into a pod. [`builder`] makes kube's client of it. kube can do so itself, but then brings along what a pod
-//! has no use for: auth-providers, JSONPath for what they answer, another reader of YAML.
+//! kube parses kubeconfigs, runs credential plugins and reloads a pod's token and CA. [`Access`] holds the result together with
+//! the caller's timeouts, and [`builder`] turns it into a [`kube::Client`].
 
 mod access;
 mod annotation;
@@ -11,20 +10,17 @@ mod client;
 mod guarded;
 mod kubeconfig;
 mod patience;
-mod plugin;
-mod pod;
-mod tls;
-mod token;
+mod proxy;
+mod session;
 
 use std::{io, path::PathBuf};
 
-pub use access::{Access, Identity, Secret, Token, Trust};
+pub use access::{Access, Identity, Plugin, Secret, Token, Trust};
 pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
 pub use patience::{LONGEST_WRITE, Patience};
-pub use plugin::Plugin;
 
 /// Why there is no client of the API server.
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +28,7 @@ pub enum Error {
     /// Neither a kubeconfig nor a pod's environment.
     #[error(
         "no Kubernetes API server is known: set KUBECONFIG to a kubeconfig file, or run in a pod, where {} is set",
-        pod::HOST
+        access::SERVICE_HOST
     )]
     Unknown,
     /// A file cannot be read.
@@ -76,6 +72,9 @@ pub enum Error {
         /// Why.
         error: milena_certificates::NotPem,
     },
+    /// kube rejected the configuration.
+    #[error("cannot configure the Kubernetes client: {0}")]
+    Config(String),
     /// TLS cannot be set up.
     #[error("TLS to the API server: {0}")]
     Tls(#[from] rustls::Error),

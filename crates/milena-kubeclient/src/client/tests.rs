@@ -1,12 +1,12 @@
 //! Against a server that speaks TLS, on a socket.
 
-use std::{convert::Infallible, fs, path::Path, sync::Mutex};
+use std::{convert::Infallible, fs, time::Duration};
 
 use futures::stream;
 use http_body_util::StreamBody;
 use hyper::{
     body::{Bytes, Frame},
-    header::RETRY_AFTER,
+    header::{AUTHORIZATION, HeaderValue, RETRY_AFTER, USER_AGENT},
     server::conn::http1,
     service::service_fn,
 };
@@ -19,7 +19,8 @@ use rustls::{
     server::WebPkiClientVerifier,
 };
 use tokio::{
-    net::TcpListener,
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
+    net::{TcpListener, TcpStream},
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
@@ -159,9 +160,8 @@ async fn ask_until_answered(client: &kube::Client, path: &str) -> String {
     timeout(TEST_TIMEOUT, answered).await.expect("never answered")
 }
 
-/// Whose files are read again every time.
 fn connect(access: &Access) -> kube::Client {
-    built(access, "test/1", Duration::ZERO).unwrap().build()
+    client_of(access).unwrap()
 }
 
 #[tokio::test]
@@ -171,24 +171,28 @@ async fn requests_go_below_the_servers_path_with_token_and_agent() {
     fs::write(token.path(), "one").unwrap();
     let client = connect(&Access { token: Token::File(token.path().to_owned()), ..server.access.clone() });
     assert_eq!(ask(&client, "/api?watch=1").await.unwrap(), "/below/api?watch=1 Bearer one, test/1");
-    fs::write(token.path(), "two").unwrap();
-    assert_eq!(ask(&client, "/api").await.unwrap(), "/below/api Bearer two, test/1");
 }
 
 #[tokio::test]
-async fn a_pod_reaches_a_server_at_an_address_of_ipv6() {
+async fn rejected_token_file_is_read_again() {
+    let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
+    for newline in ["", "\n"] {
+        let token = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&token, format!("stale{newline}")).unwrap();
+        let client =
+            connect(&Access { token: Token::File(token.path().to_owned()), ..server.access.clone() });
+        fs::write(&token, format!("fresh{newline}")).unwrap();
+        assert_eq!(ask(&client, "/later").await.unwrap(), "/below/later Bearer fresh, test/1");
+    }
+}
+
+#[tokio::test]
+async fn server_may_have_an_ipv6_address() {
     if TcpListener::bind("[::1]:0").await.is_err() {
         return;
     }
-    let (authority, mount) = (Authority::new(), tempfile::tempdir().unwrap());
-    let port = Server::start(&authority, "::1", None).await.access.server.port_u16().unwrap();
-    for (file, text) in
-        [("ca.crt", authority.pem()), ("token", b"one".to_vec()), ("namespace", b"a".to_vec())]
-    {
-        fs::write(mount.path().join(file), text).unwrap();
-    }
-    let access = crate::pod::access("::1", &port.to_string(), mount.path()).unwrap();
-    assert_eq!(ask(&connect(&access), "/api").await.unwrap(), "/api Bearer one, test/1");
+    let server = Server::start(&Authority::new(), "::1", None).await;
+    ask(&connect(&server.access), "/api").await.unwrap();
 }
 
 #[tokio::test]
@@ -218,7 +222,8 @@ async fn who_was_never_reached_has_done_nothing() {
     let client = connect(&access);
     assert!(never_connected(&ask(&client, "/api").await.unwrap_err()));
     drop(mute);
-    assert!(never_connected(&ask(&client, "/api").await.unwrap_err()));
+    let error = ask(&client, "/api").await.unwrap_err();
+    assert!(never_connected(&error) && error.to_string().contains("Connection refused"), "{error}");
 }
 
 #[tokio::test]
@@ -232,22 +237,96 @@ async fn an_answer_has_to_begin_soon_and_may_then_take_its_time() {
 }
 
 #[tokio::test]
-async fn only_the_authorities_of_the_file_are_believed_also_when_they_change() {
-    let (old, new) = (Authority::new(), Authority::new());
-    let server = Server::start(&new, "127.0.0.1", None).await;
+async fn only_the_ca_in_the_file_is_trusted() {
+    let ca = Authority::new();
+    let server = Server::start(&ca, "127.0.0.1", None).await;
     let file = tempfile::NamedTempFile::new().unwrap();
-    let replace = |content: &[u8]| fs::write(Path::new(file.path()), content).unwrap();
-    replace(&old.pem());
-    let client = connect(&Access { trust: Trust::File(file.path().to_owned()), ..server.access.clone() });
-    let refused = ask(&client, "/api").await.unwrap_err();
-    assert!(format!("{refused:?}").contains("InvalidCertificate"), "{refused:?}");
-    replace(&[old.pem(), new.pem()].concat());
-    ask(&client, "/api").await.unwrap();
-    replace(b"");
-    ask(&client, "/api").await.expect("what was read last holds");
-    let empty = Access { trust: Trust::File(file.path().to_owned()), ..server.access.clone() };
-    assert!(matches!(client_of(&empty), Err(Error::Pem { .. })));
+    let access = Access { trust: Trust::File(file.path().to_owned()), ..server.access.clone() };
+    assert!(client_of(&access).is_err());
+    fs::write(&file, Authority::new().pem()).unwrap();
+    let error = ask(&connect(&access), "/api").await.unwrap_err();
+    assert!(error.to_string().contains("invalid peer certificate"), "{error}");
+    fs::write(&file, ca.pem()).unwrap();
+    ask(&connect(&access), "/api").await.unwrap();
     ask(&connect(&Access { trust: Trust::Anyone, ..server.access.clone() }), "/api").await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "takes a minute, which is kube's reload interval"]
+async fn rotated_ca_and_token_files_are_reloaded() {
+    let ca = Authority::new();
+    let server = Server::start(&ca, "127.0.0.1", None).await;
+    let [ca_file, token_file] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+    fs::write(&ca_file, Authority::new().pem()).unwrap();
+    fs::write(&token_file, "one").unwrap();
+    let (trust, token) = (Trust::File(ca_file.path().to_owned()), Token::File(token_file.path().to_owned()));
+    let client = connect(&Access { trust, token, ..server.access.clone() });
+    fs::write(&ca_file, ca.pem()).unwrap();
+    fs::write(&token_file, "two").unwrap();
+    let reloaded = async {
+        while !ask(&client, "/api").await.is_ok_and(|response| response.contains("Bearer two")) {
+            sleep(SLOW).await;
+        }
+    };
+    timeout(TEST_TIMEOUT, reloaded).await.unwrap();
+}
+
+/// Starts a proxy that runs through `dialog`, a list of expected request endings and their replies, and then forwards to `server`.
+async fn start_proxy(server: &Server, dialog: Vec<(&'static [u8], &'static [u8])>) -> std::net::SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, target) =
+        (listener.local_addr().unwrap(), server.access.server.authority().unwrap().to_string());
+    tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        for (ending, reply) in dialog {
+            let mut request = Vec::new();
+            while !request.ends_with(ending) {
+                request.push(stream.read_u8().await.unwrap());
+            }
+            stream.write_all(reply).await.unwrap();
+        }
+        copy_bidirectional(&mut stream, &mut TcpStream::connect(target).await.unwrap()).await
+    });
+    address
+}
+
+#[tokio::test]
+async fn requests_pass_through_http_and_socks_proxies() {
+    let server = Server::start(&Authority::new(), "api.invalid", None).await;
+    let http: Vec<(&[u8], &[u8])> =
+        vec![(b"CONNECT api.invalid:443", b""), (b"Basic YTpi\r\n\r\n", b"HTTP/1.1 200 OK\r\n\r\n")];
+    let socks: Vec<(&[u8], &[u8])> = vec![
+        (b"\x05\x01\x02", b"\x05\x02"),
+        (b"\x01a\x01b", b"\x01\x00"),
+        (b"api.invalid\x01\xbb", b"\x05\x00\x00\x01\0\0\0\0\0\0"),
+    ];
+    for (scheme, dialog) in [("http", http), ("socks5", socks)] {
+        let proxy = Some(Secret(format!("{scheme}://a:b@{}", start_proxy(&server, dialog).await)));
+        let access =
+            Access { server: "https://api.invalid".parse().unwrap(), proxy, ..server.access.clone() };
+        assert_eq!(ask(&connect(&access), "/api").await.unwrap(), "/api , test/1");
+    }
+}
+
+#[tokio::test]
+async fn plugin_errors_do_not_show_secrets() {
+    let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
+    for (command, script, expected) in [
+        ("no-such-plugin", "", "no-such-plugin is not found. Ask for it."),
+        ("sh", "echo $KEY; exit 3", "has failed (exit status: 3)"),
+        ("sh", "echo $KEY", "no valid ExecCredential"),
+    ] {
+        let plugin = serde_json::json!({
+            "command": command,
+            "args": ["-c", script],
+            "env": [{ "name": "KEY", "value": "s3cret" }],
+            "installHint": "Ask for it.",
+        });
+        let access = Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() };
+        let error = ask(&connect(&access), "/api").await.unwrap_err();
+        let shown = format!("{error} {error:?} {access:?}");
+        assert!(shown.contains(expected) && !shown.contains("s3cret"), "{shown}");
+    }
 }
 
 fn client_of(access: &Access) -> Result<kube::Client, Error> {

@@ -1,6 +1,9 @@
 use std::{fs, path::PathBuf};
 
+use k8s_openapi::ByteString;
+
 use super::*;
+use crate::session::effective_user;
 
 /// As kind writes it, with what certificates it may.
 const KIND: &str = r#"
@@ -10,7 +13,7 @@ preferences: {}
 current-context: kind-kind
 clusters:
 - name: kind-kind
-  cluster: {server: "https://127.0.0.1:6443", certificate-authority-data: Y2E=, extensions: [{name: x}]}
+  cluster: {server: "https://127.0.0.1:6443", certificate-authority-data: Y2E=, extensions: [{name: x, extension: {}}]}
 contexts:
 - name: kind-kind
   context: {cluster: kind-kind, user: kind-kind, namespace: kafka}
@@ -27,7 +30,7 @@ fn read_texts(texts: &[&str]) -> Result<Access, Error> {
         path
     };
     let files: Vec<_> = texts.iter().enumerate().map(write).collect();
-    read(&files)
+    read(&files, None)
 }
 
 fn message(text: &str) -> String {
@@ -42,7 +45,6 @@ fn a_cluster_of_kind() {
     assert!(matches!(access.trust, Trust::Authorities(pem) if pem == b"ca"));
     let identity = access.identity.unwrap();
     assert_eq!((identity.certificates.as_slice(), identity.key.0.as_str()), (&b"cert"[..], "key"));
-    assert!(matches!(access.token, Token::None));
 }
 
 #[test]
@@ -53,7 +55,7 @@ fn a_token_and_no_check_of_the_server() {
     let access = read_texts(&[&text]).unwrap();
     assert!(matches!(access.trust, Trust::Anyone));
     assert_eq!(access.server_name.as_deref(), Some("api"));
-    assert!(matches!(&access.token, Token::Fixed(Secret(token)) if token == "abc"));
+    assert!(access.user.token.as_ref().is_some_and(|token| token.expose_secret() == "abc"));
     assert!(!format!("{access:?}").contains("abc"), "a log would show it");
 }
 
@@ -65,28 +67,30 @@ fn files_lie_beside_the_kubeconfig() {
         .replace("client-certificate-data: Y2VydA==, client-key-data: a2V5", "tokenFile: /etc/token");
     fs::write(folder.path().join("config"), text).unwrap();
     let files = [folder.path().join("config")];
-    assert!(matches!(read(&files), Err(Error::File { path, .. }) if path == folder.path().join("ca.crt")));
+    assert!(
+        matches!(read(&files, None), Err(Error::File { path, .. }) if path == folder.path().join("ca.crt"))
+    );
     fs::write(folder.path().join("ca.crt"), "ca").unwrap();
-    let access = read(&files).unwrap();
+    let access = read(&files, None).unwrap();
     assert!(matches!(access.trust, Trust::Authorities(pem) if pem == b"ca"));
-    assert!(matches!(access.token, Token::File(path) if path == Path::new("/etc/token")));
+    assert_eq!(access.user.token_file.as_deref(), Some("/etc/token"));
 }
 
 #[test]
 fn a_plugin_is_found_beside_the_kubeconfig_or_in_path() {
     let plugin = |user: &str| {
-        let text = KIND
-            .replace("client-certificate-data: Y2VydA==, client-key-data: a2V5", user)
-            .replace("[{name: x}]", "[{name: client.authentication.k8s.io/exec, extension: {audience: a}}]");
-        read_texts(&[&text]).unwrap().plugin
+        let text = KIND.replace("client-certificate-data: Y2VydA==, client-key-data: a2V5", user).replace(
+            "[{name: x, extension: {}}]",
+            "[{name: client.authentication.k8s.io/exec, extension: {audience: a}}]",
+        );
+        effective_user(&read_texts(&[&text]).unwrap()).exec
     };
     // As `aws eks update-kubeconfig` writes it.
     let aws = plugin("exec: {command: aws, args: [eks], env: null, provideClusterInfo: false}").unwrap();
-    assert_eq!((aws.command.to_str(), aws.cluster), (Some("aws"), None));
+    assert_eq!((aws.command.as_deref(), aws.cluster.is_some()), (Some("aws"), false));
     let beside = plugin("exec: {command: ./login, provideClusterInfo: true}").unwrap();
-    assert!(beside.command.is_absolute() && beside.command.ends_with("login"), "{beside:?}");
-    let cluster = json!({ "server": "https://127.0.0.1:6443", "certificate-authority-data": "Y2E=", "config": { "audience": "a" } });
-    assert_eq!(beside.cluster, Some(cluster));
+    assert!(beside.command.is_some_and(|command| command.starts_with('/') && command.ends_with("login")));
+    assert_eq!(beside.cluster.unwrap().config, Some(serde_json::json!({ "audience": "a" })));
     assert!(plugin("token: abc, exec: {command: aws}").is_none());
 }
 
@@ -94,29 +98,25 @@ fn a_plugin_is_found_beside_the_kubeconfig_or_in_path() {
 fn the_first_of_several_files_counts() {
     let mine =
         "current-context: mine\ncontexts: [{name: mine, context: {cluster: kind-kind}}]\nusers: null\n";
-    let access = read_texts(&[mine, KIND]).unwrap();
+    let access = read_texts(&["current-context: ''", mine, KIND]).unwrap();
     assert_eq!((access.namespace.as_str(), access.identity.is_some()), ("default", false));
-    let missing = read(&[PathBuf::from("/nowhere/one"), PathBuf::from("/nowhere/two")]).unwrap_err();
+    let missing = read(&[PathBuf::from("/nowhere/one"), PathBuf::from("/nowhere/two")], None).unwrap_err();
     assert!(missing.to_string().contains("no context is current"), "{missing}");
-    assert!(matches!(read(&[PathBuf::from("/nowhere/one")]), Err(Error::File { .. })));
+    assert!(matches!(read(&[PathBuf::from("/nowhere/one")], None), Err(Error::File { .. })));
 }
 
 #[test]
-fn what_is_missing_or_unsupported_is_named() {
+fn missing_and_invalid_fields_are_named() {
     let user = "client-certificate-data: Y2VydA==, client-key-data: a2V5";
     for (from, to, says) in [
-        (user, "exec: {args: [eks]}", "the credential plugin (exec) has no command"),
-        (user, "auth-provider: {name: gcp}", "an auth-provider is not supported here"),
-        (user, "username: me, password: x", "a username and password is not supported here"),
-        (user, "as: somebody", "impersonation (as) is not supported here"),
         (user, "client-certificate-data: Y2VydA==", "a client certificate has no client key"),
-        ("certificate-authority-data: Y2E=", "proxy-url: http://p", "proxy-url is not supported here"),
         ("server: \"https://127.0.0.1:6443\", ", "", "the cluster 'kind-kind' has no server"),
         ("https://127.0.0.1:6443", "https://a b", "'https://a b' is no address"),
         ("current-context: kind-kind", "current-context: x", "there is no context 'x'"),
         ("current-context: kind-kind", "", "no context is current"),
         ("cluster: kind-kind", "cluster: x", "there is no cluster 'x'"),
-        ("Y2E=", "'!'", "is no kubeconfig"),
+        ("Y2E=", "'!'", "not valid base64"),
+        ("namespace: kafka", "namespace: [a]", "at line 11"),
     ] {
         let text = KIND.replace(from, to);
         assert_ne!(text, KIND);
@@ -135,10 +135,14 @@ async fn no_message_shows_a_secret() {
     let identity = format!("client-certificate-data: {}, client-key-data: {damaged}", base64(cert.pem()));
     for (from, to, secret) in [
         (user, "token: {s3cret: 1}", "s3cret"),
+        (user, r#"token: "s3cret\nx""#, "s3cret"),
+        ("extensions:", "proxy-url: 'ftp://me:s3cret@proxy', extensions:", "s3cret"),
         ("https://127.0.0.1:6443", "https://me:s3cret@a b", "s3cret"),
         (user, identity.as_str(), key.lines().nth(1).unwrap()),
     ] {
-        let access = read_texts(&[&KIND.replace(from, to).replace("certificate-authority-data: Y2E=, ", "")]);
+        let access = read_texts(&[&KIND
+            .replace(from, to)
+            .replace("certificate-authority-data: Y2E=", "insecure-skip-tls-verify: true")]);
         let refused = access.and_then(|access| crate::client(&access, "test/1").map(|_| ()));
         let Err(error) = refused else { panic!("{to} is taken") };
         assert!(!format!("{error} {error:?}").contains(secret), "{to}: {error}");

@@ -76,6 +76,14 @@ pub struct Connect {
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
 
+    /// The kubeconfig context to use instead of the current context
+    #[arg(long, global = true, value_name = "NAME")]
+    pub context: Option<String>,
+
+    /// The kubeconfig file to use instead of KUBECONFIG or ~/.kube/config
+    #[arg(long, global = true, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+
     /// A file of client settings, as Kafka's tools take it: security.protocol, sasl.jaas.config, …; else that in
     /// MILENA_COMMAND_CONFIG
     #[arg(long, global = true, value_name = "FILE")]
@@ -87,9 +95,12 @@ pub struct Connect {
 }
 
 impl Connect {
-    /// Whether it names a KafkaCluster.
+    /// Returns true if a flag selects a cluster in Kubernetes.
     pub fn names_object(&self) -> bool {
-        self.cluster.is_some() || self.namespace.is_some()
+        self.cluster.is_some()
+            || self.namespace.is_some()
+            || self.context.is_some()
+            || self.kubeconfig.is_some()
     }
 }
 

@@ -41,7 +41,7 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     if let Command::LogLevels(levels) = &args.command
         && levels.operator
     {
-        return log_levels::run_for_operator(levels, args.connect.namespace.as_deref(), out).await;
+        return log_levels::run_for_operator(levels, &args.connect, out).await;
     }
     if let Command::Convert(files) = &args.command {
         return convert::run(files, &args.connect, out);

@@ -53,7 +53,7 @@ pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     // What stands on the command line outranks the environment: a topic is deleted where somebody said.
     match &args.bootstrap_server {
         Some(_) if by_name => {
-            let error = "--bootstrap-server says where the cluster is, and so do --cluster and --namespace";
+            let error = "--bootstrap-server says where the cluster is, and so do --cluster, --namespace, --context and --kubeconfig";
             return Err(Stop::advise(error, "Leave out one or the other."));
         }
         Some(address) => properties.set("bootstrap.servers", address),
@@ -82,8 +82,7 @@ pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluste
             other => return Ok(other?),
         }
     }
-    let (config, found) =
-        kubernetes::find(properties, args.cluster.as_deref(), args.namespace.as_deref()).await?;
+    let (config, found) = kubernetes::find(properties, args).await?;
     // A person that deletes a topic is to see where.
     if io::stderr().is_terminal() {
         eprintln!("KafkaCluster {}", escape::line(&found));

@@ -12,7 +12,7 @@ use milena_admin::{Config, Endpoint, Properties};
 use milena_kubeclient::Access;
 use serde::Deserialize;
 
-use crate::{Stop, connect::NO_BROKER_ADVICE};
+use crate::{Stop, args::Connect, connect::NO_BROKER_ADVICE};
 use forward::Forward;
 use listener::Listener;
 use pods::{Pods, Pool};
@@ -81,32 +81,25 @@ pub fn is_known() -> bool {
     Access::find().is_ok()
 }
 
-/// A client of the API server that kubectl's current context leads to.
-pub fn api_server() -> Result<Client, Stop> {
-    let access = Access {
-        connect: API_SERVER_TIMEOUT,
-        answer: Some(API_SERVER_TIMEOUT),
-        ..Access::find().map_err(Stop::because)?
-    };
-    milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)
+/// Returns a client for the API server that the flags or kubectl's current context select.
+pub fn api_server(args: &Connect) -> Result<Client, Stop> {
+    milena_kubeclient::client(&access(args)?, USER_AGENT).map_err(Stop::because)
+}
+
+fn access(args: &Connect) -> Result<Access, Stop> {
+    let access =
+        Access::select(args.kubeconfig.as_deref(), args.context.as_deref()).map_err(Stop::because)?;
+    Ok(Access { connect: API_SERVER_TIMEOUT, answer: Some(API_SERVER_TIMEOUT), ..access })
 }
 
 /// The way to a KafkaCluster: that of the name, or the only one; and which one it is. What the settings leave open is as the
 /// cluster has it.
-pub async fn find(
-    mut properties: Properties,
-    name: Option<&str>,
-    namespace: Option<&str>,
-) -> Result<(Config, String), Stop> {
-    let mut access = Access::find().map_err(|error| {
-        let advice = "Where kubectl itself gets there, a port-forward for each broker does, too: `kubectl port-forward pod/NAME-0 9092:9092`, pod/NAME-1 9093:9092, …";
-        Stop::advise(error, advice)
-    })?;
-    access.connect = API_SERVER_TIMEOUT;
-    access.answer = Some(API_SERVER_TIMEOUT);
+pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), Stop> {
+    let access = access(args)?;
+    let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
     let anywhere = name.is_none() && namespace.is_none();
     // A broker's pod knows its cluster.
-    let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere);
+    let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
     let client = milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)?;
@@ -117,7 +110,7 @@ pub async fn find(
     }
     clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
     let [cluster] = clusters.as_slice() else {
-        let place = if anywhere { None } else { Some(namespace.as_str()) };
+        let place = args.names_object().then_some(namespace.as_str());
         return Err(refusal(&clusters, name, place));
     };
     let Metadata { name, namespace } = &cluster.metadata;
@@ -134,8 +127,8 @@ pub async fn find(
     {
         properties.set("ssl.truststore.certificates", shown.certificates.join("\n"));
     }
-    // Inside the cluster its Services are reached.
-    if env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
+    // From a pod in another Kubernetes cluster, the Service name would lead to a local KafkaCluster of the same name.
+    if access.is_own_cluster() {
         let service = || format!("{name}-bootstrap.{namespace}.svc:{}", listener.port);
         properties
             .set("bootstrap.servers", shown.map_or_else(service, |shown| shown.bootstrap_servers.clone()));
@@ -190,10 +183,10 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
     }
 }
 
-/// Why the API server has not done something, without kube's wrappers where a login has failed.
+/// Why the API server has not done something, without kube's wrappers.
 fn cause(error: &kube::Error) -> String {
     match error {
-        kube::Error::Service(cause) if cause.is::<milena_kubeclient::Error>() => cause.to_string(),
+        kube::Error::Service(cause) => cause.to_string(),
         kube::Error::Api(status) if status.code == 401 => NOT_LOGGED_IN.to_owned(),
         other => other.to_string(),
     }

@@ -2,21 +2,17 @@
 
 use milena_admin::{Config, Properties};
 
-use crate::Stop;
+use crate::{Stop, args::Connect};
 
 pub fn is_known() -> bool {
     false
 }
 
-pub fn api_server() -> Result<(), Stop> {
+pub fn api_server(_: &Connect) -> Result<(), Stop> {
     Err(refusal())
 }
 
-pub async fn find(
-    _: Properties,
-    _cluster: Option<&str>,
-    _namespace: Option<&str>,
-) -> Result<(Config, String), Stop> {
+pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), Stop> {
     Err(refusal())
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     Done,
-    args::pair,
+    args::{Connect, pair},
     kubernetes::{api_server, operator},
     output::{Cell, Out, Table},
 };
@@ -79,8 +79,9 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
 }
 
 /// Changes the operator's levels, and shows those that are set beyond the ones of its start.
-pub async fn run_for_operator(args: &Args, namespace: Option<&str>, out: &mut Out) -> Done {
-    let levels = operator::change_levels(&api_server()?, namespace, args.changes()).await?;
+pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> Done {
+    let levels =
+        operator::change_levels(&api_server(connect)?, connect.namespace.as_deref(), args.changes()).await?;
     let levels: Vec<(String, String)> = levels.into_iter().collect();
     let table = |levels: &[(String, String)], _| {
         let mut table = Table::new(&["MODULE", "LEVEL"]);

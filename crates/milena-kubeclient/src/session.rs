@@ -150,6 +150,10 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
         // kube panics on a token that is not a valid header value.
         HeaderValue::from_str(token.expose_secret()).map_err(|_| Error::Token)?;
     }
+    // A plugin that does not come from a kubeconfig has no cluster information, which kube treats as an error.
+    if let Some(exec) = &mut user.exec {
+        exec.provide_cluster_info &= exec.cluster.is_some();
+    }
     // Without a terminal the plugin must not inherit stdin, which may carry the records for `milena produce`.
     if let Some(exec) = user.exec.as_mut().filter(|_| !io::stdin().is_terminal()) {
         if exec.interactive_mode == Some(ExecInteractiveMode::Always) {

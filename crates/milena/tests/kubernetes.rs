@@ -1,9 +1,6 @@
 //! The program against real brokers behind a mock API server, which stands in for the kubelet's port-forwarding.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-#[path = "../../milena-admin/tests/support/mod.rs"]
-mod support;
-
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
@@ -13,9 +10,9 @@ use std::{
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use milena_test_support::standalone::Broker;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use serde_json::{Value, json};
-use support::Broker;
 use tempfile::NamedTempFile;
 
 /// An API server with one KafkaCluster. It also accepts CONNECT, and so serves as a proxy to itself.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_controller::{BalanceStanding, Evictable};
+use milena_controller::{BalanceStatus, Evictable};
 use milena_crds::cluster::MissingTopic;
 use milena_crds::restore::Declared;
 
@@ -54,7 +54,7 @@ pub struct Summary {
     /// Which brokers may be evicted.
     pub evictable: Evictable,
     /// How the balance by load stands; none where there are no brokers to compare.
-    pub balance: Option<BalanceStanding>,
+    pub balance: Option<BalanceStatus>,
     /// The version that every broker runs, if it is one.
     pub version: Option<String>,
     /// Brokers and the operator know each other by what nobody else may write.

@@ -14,7 +14,7 @@ use kafka_protocol::{
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
 use milena_mirror::coordinators::{Stage, Succession};
-use milena_node::coordinators::{TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
+use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 
 use super::{
     Kind,
@@ -24,7 +24,6 @@ use super::{
     link::{Link, check},
     transactions::{adoption, probe},
 };
-use crate::coordinators::OFFSETS_TOPIC;
 
 /// The way back writes to the source under transactional ids that begin so.
 const OWN_IDS: &str = "milena-mirror.";

@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
+use milena_records::varint::{self, VarintError};
 use thiserror::Error;
 
 use crate::api::request_header_version;
@@ -83,15 +84,14 @@ pub(crate) fn skip_tagged_fields(frame: &mut Bytes) -> Result<(), HeadError> {
 
 /// An unsigned variable-length number of 32 bits.
 pub(crate) fn varint(frame: &mut Bytes, at: &'static str) -> Result<u32, HeadError> {
-    let mut value = 0_u32;
-    for shift in (0..35).step_by(7) {
-        let byte = frame.try_get_u8().map_err(|_| HeadError::Short(at))?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(HeadError::Varint(at))
+    let mut rest = frame.chunk();
+    let value = varint::read_u32(&mut rest);
+    let consumed = frame.len() - rest.len();
+    frame.advance(consumed);
+    value.map_err(|error| match error {
+        VarintError::Truncated => HeadError::Short(at),
+        VarintError::Overlong => HeadError::Varint(at),
+    })
 }
 
 fn take_bytes(frame: &mut Bytes, length: usize) -> Option<Bytes> {

@@ -4,8 +4,9 @@ use std::ops::ControlFlow;
 
 use crate::compression::{Lz4Header, Memory, Pieces};
 use crate::header::{HEADER_LEN, LOG_OVERHEAD, MAX_LENGTH, NO_TIMESTAMP};
-use crate::reader::{MAX_VARLONG_LEN, Reader};
+use crate::reader::Reader;
 use crate::record::RawRecord;
+use crate::varint;
 use crate::{Batch, BatchHeader, Fault, Record, RecordsError, TimestampType};
 
 /// A record without its key, value and headers.
@@ -246,11 +247,11 @@ impl<'a> Input<'a> {
     }
 
     /// The bytes of an integer of variable length.
-    fn integer(&mut self) -> Result<[u8; MAX_VARLONG_LEN], RecordsError> {
-        let mut encoded = [0; MAX_VARLONG_LEN];
+    fn integer(&mut self) -> Result<[u8; varint::MAX_LEN_64], RecordsError> {
+        let mut encoded = [0; varint::MAX_LEN_64];
         for place in &mut encoded {
             *place = self.byte()?;
-            if *place & 0x80 == 0 {
+            if varint::is_last_byte(*place) {
                 break;
             }
         }

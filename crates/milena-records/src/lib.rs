@@ -20,6 +20,7 @@ mod reader;
 mod record;
 mod refused;
 mod validate;
+pub mod varint;
 mod writer;
 
 pub use attributes::{

@@ -1,5 +1,7 @@
 //! The walk over a request's bytes along its shape.
 
+use milena_records::varint::{self, VarintError};
+
 use super::notation::{Field, Shape, WireType};
 use super::{MAX_ELEMENTS, Problem, ShapeError};
 
@@ -166,16 +168,11 @@ impl<'a> Walk<'a> {
 
     /// An unsigned variable-length number of 32 bits, five bytes at most.
     fn varint(&mut self, name: &'static str) -> Result<usize, ShapeError> {
-        let mut value = 0_u64;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.bytes::<1>(name)?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                let value = u32::try_from(value).map_err(|_| Problem::Varint.at(name))?;
-                return usize::try_from(value).map_err(|_| Problem::Varint.at(name));
-            }
+        match varint::read_u32_strict(&mut self.rest) {
+            Ok(value) => usize::try_from(value).map_err(|_| Problem::Varint.at(name)),
+            Err(VarintError::Truncated) => Err(Problem::Short { wanted: 1, left: 0 }.at(name)),
+            Err(VarintError::Overlong) => Err(Problem::Varint.at(name)),
         }
-        Err(Problem::Varint.at(name))
     }
 
     fn bytes<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], ShapeError> {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_records::varint;
 use uuid::Uuid;
 
 /// Types that are read, by their number in Kafka's schemas (`metadata/src/main/resources/common/metadata`).
@@ -127,15 +128,7 @@ impl<'a> Cursor<'a> {
     }
 
     fn unsigned_varint(&mut self) -> Option<u32> {
-        let mut value: u32 = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.take()?;
-            value |= u32::from(byte & 0x7f).checked_shl(shift)?;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        varint::read_u32(&mut self.0).ok()
     }
 
     /// A compact string; none within for null.

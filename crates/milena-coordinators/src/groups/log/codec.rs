@@ -1,3 +1,4 @@
+use milena_records::varint::{self, VarintError};
 use uuid::Uuid;
 
 /// A record that is not in Kafka's format.
@@ -72,19 +73,10 @@ impl<'a> Reader<'a> {
     }
 
     fn varint(&mut self) -> Result<u32, DecodeError> {
-        let mut value = 0_u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array::<1>()?;
-            let bits = u32::from(byte & 0x7f);
-            if shift == 28 && bits > 0x0f {
-                return Err(DecodeError::Varint);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(DecodeError::Varint)
+        varint::read_u32_strict(&mut self.rest).map_err(|error| match error {
+            VarintError::Truncated => DecodeError::Truncated,
+            VarintError::Overlong => DecodeError::Varint,
+        })
     }
 
     /// The length of a compact field, which is written one higher so that 0 can stand for null.

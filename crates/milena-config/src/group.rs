@@ -1,4 +1,5 @@
-//! The settings of one share or Streams group: its own within the brokers' bounds, else the brokers'.
+//! The configuration of share groups and Streams groups. A group's own values are clamped to the broker's
+//! bounds, and unset values come from the broker config.
 
 use milena_crds::settings::{self, Config, OffsetReset};
 
@@ -13,17 +14,18 @@ macro_rules! group_config {
         }
 
         impl $config {
-            /// The settings in force for a group with these settings of its own.
+            /// Returns the effective config of a group whose overrides are `own`.
             pub fn resolve(broker: &BrokerConfig, own: &Config) -> Self {
                 Self { $($field: Typed::read(&settings::group_value($name, own, broker.values.all())),)* }
             }
 
-            /// The settings in force for the group with this id. They are read from texts: not for each request.
+            /// Returns the effective config of the group with this ID. This parses strings, so do not call it
+            /// for every request.
             pub fn of_group(broker: &BrokerConfig, group: &str) -> Self {
                 Self::resolve(broker, broker.layers.groups.get(group).unwrap_or(&Config::new()))
             }
 
-            /// The names that are read.
+            /// The config keys that have a field.
             #[cfg(test)]
             const NAMES: &[&str] = &[$($name),*];
         }
@@ -31,63 +33,63 @@ macro_rules! group_config {
 }
 
 group_config! {
-    /// What a share group's coordinator and partitions go by.
+    /// The effective config of a share group, for its coordinator and its partitions.
     ShareGroupConfig {
-        /// How long a member may be silent, in milliseconds.
+        /// Session timeout in milliseconds.
         session_timeout_ms: i32 = "share.session.timeout.ms";
-        /// How often members are heard of, in milliseconds.
+        /// Heartbeat interval in milliseconds.
         heartbeat_interval_ms: i32 = "share.heartbeat.interval.ms";
-        /// Least time between two assignments, in milliseconds.
+        /// Minimum interval between assignments, in milliseconds.
         assignment_interval_ms: i32 = "share.assignment.interval.ms";
-        /// How long a member holds a record, in milliseconds.
+        /// Duration of a record's acquisition lock, in milliseconds.
         record_lock_duration_ms: i32 = "share.record.lock.duration.ms";
-        /// How often a record is delivered at most.
+        /// Maximum number of delivery attempts per record.
         delivery_count_limit: i16 = "share.delivery.count.limit";
-        /// Most records of a partition that are in flight.
+        /// Maximum number of in-flight records per partition.
         partition_max_record_locks: i32 = "share.partition.max.record.locks";
-        /// Whether members may renew their locks.
+        /// Whether members may renew their acquisition locks.
         renew_acknowledge_enable: bool = "share.renew.acknowledge.enable";
-        /// Where the group begins in a partition.
+        /// The strategy for choosing a share partition's initial start offset.
         auto_offset_reset: OffsetReset = "share.auto.offset.reset";
         /// Whether records of open and aborted transactions are delivered.
         isolation_level: IsolationLevel = "share.isolation.level";
-        /// Where records go that are given up; empty: nowhere.
+        /// The topic for records that cannot be delivered, or empty for none.
         dead_letter_topic: String = "errors.deadletterqueue.topic.name";
-        /// Whether a dead letter has the record's key and value.
+        /// Whether a dead-letter record includes the original key and value.
         dead_letter_copy_record: bool = "errors.deadletterqueue.copy.record.enable";
     }
 }
 
 group_config! {
-    /// What a Streams group's coordinator goes by.
+    /// The effective config of a Streams group.
     StreamsGroupConfig {
-        /// How long a member may be silent, in milliseconds.
+        /// Session timeout in milliseconds.
         session_timeout_ms: i32 = "streams.session.timeout.ms";
-        /// How often members are heard of, in milliseconds.
+        /// Heartbeat interval in milliseconds.
         heartbeat_interval_ms: i32 = "streams.heartbeat.interval.ms";
-        /// Least time between two assignments, in milliseconds.
+        /// Minimum interval between assignments, in milliseconds.
         assignment_interval_ms: i32 = "streams.assignment.interval.ms";
-        /// How long a new group waits for more members, in milliseconds.
+        /// Time that a new group waits for more members before its first rebalance, in milliseconds.
         initial_rebalance_delay_ms: i32 = "streams.initial.rebalance.delay.ms";
-        /// Standby tasks for each task with state.
+        /// Number of standby tasks per stateful task.
         num_standby_replicas: i32 = "streams.num.standby.replicas";
-        /// Most warm-up tasks at a time.
+        /// Maximum number of concurrent warm-up tasks.
         num_warmup_replicas: i32 = "streams.num.warmup.replicas";
-        /// How often members report their tasks' offsets, in milliseconds.
+        /// Interval at which members report their task offsets, in milliseconds.
         task_offset_interval_ms: i32 = "streams.task.offset.interval.ms";
-        /// How many offsets a task's state may be behind and count as caught up.
+        /// Maximum lag, in offsets, at which a task's state counts as caught up.
         acceptable_recovery_lag: i64 = "streams.acceptable.recovery.lag";
         /// Keys of the client tags over which standby tasks are spread.
         rack_aware_assignment_tags: Vec<String> = "streams.rack.aware.assignment.tags";
     }
 }
 
-/// Which records of transactions a share group is given.
+/// Selects which transactional records a share group receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All.
+    /// All records, including those of open and aborted transactions.
     ReadUncommitted,
-    /// Those of committed transactions.
+    /// Only non-transactional records and those of committed transactions.
     ReadCommitted,
 }
 

@@ -1,4 +1,4 @@
-//! Settings by where they were set, as Kafka ranks them.
+//! Broker configs by source, with Kafka's order of precedence.
 
 use std::collections::BTreeMap;
 
@@ -6,26 +6,26 @@ use milena_crds::settings::{Config, Layer, Source};
 
 use super::Values;
 
-/// Where a broker's settings come from; what stands first counts.
+/// A broker's configs by source. `own` takes precedence over `all`, and `all` over `start`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layers {
-    /// Set for this broker while it runs.
+    /// Dynamic configs for this broker.
     pub own: Values,
-    /// Set for all brokers while they run.
+    /// Dynamic cluster-wide defaults.
     pub all: Values,
-    /// What this broker was started with.
+    /// Static configs that this broker was started with.
     pub start: Values,
-    /// What single groups set, by group id: that goes before all of these.
+    /// Group configs by group ID. They take precedence over the broker configs.
     pub groups: BTreeMap<String, Config>,
 }
 
 impl Layers {
-    /// The settings that count.
+    /// Returns the effective broker configs.
     pub fn in_force(&self) -> Values {
         self.start.with(&self.all).with(&self.own)
     }
 
-    /// One after the other, what counts first in front.
+    /// Returns the layers from highest to lowest precedence.
     pub fn sorted(&self) -> [Layer<'_>; 3] {
         [(Source::OneBroker, &self.own), (Source::AllBrokers, &self.all), (Source::Start, &self.start)]
             .map(|(source, values)| Layer { source, config: values.all() })

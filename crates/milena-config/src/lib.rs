@@ -1,4 +1,11 @@
-//! Settings as typed values, read once when they change and never on the path of a record.
+//! Typed broker, topic and group configuration.
+//!
+//! [`Values`] holds validated broker configs as strings, and [`Layers`] ranks them by source.
+//! [`BrokerConfig`], [`TopicConfig`], [`ShareGroupConfig`] and [`StreamsGroupConfig`] hold the parsed,
+//! effective values. The config keys, their defaults and their validation are defined in
+//! `milena_crds::settings`.
+//!
+//! Configs are parsed when they change, never on the data path.
 
 mod broker;
 mod group;

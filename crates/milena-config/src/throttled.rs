@@ -1,4 +1,4 @@
-//! The replicas of a topic that are copied at a limited rate (KIP-73).
+//! The lists of replicas whose replication is throttled (KIP-73).
 
 use std::collections::BTreeSet;
 
@@ -6,17 +6,17 @@ use std::collections::BTreeSet;
 /// `follower.replication.throttled.replicas`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Throttled {
-    /// None.
+    /// No replicas.
     #[default]
     Nobody,
-    /// All (`*`).
+    /// All replicas (`*`).
     All,
-    /// These, by partition and broker.
+    /// The listed replicas, as (partition, broker ID).
     Some(BTreeSet<(i32, i32)>),
 }
 
 impl Throttled {
-    /// Reads a checked value.
+    /// Parses a config value that has already been validated.
     pub fn read(text: &str) -> Throttled {
         if text.trim() == "*" {
             return Throttled::All;
@@ -29,7 +29,7 @@ impl Throttled {
         if pairs.is_empty() { Throttled::Nobody } else { Throttled::Some(pairs) }
     }
 
-    /// Whether the replica of a partition on a broker is.
+    /// Returns whether the replica of `partition` on `broker` is throttled.
     pub fn has(&self, partition: i32, broker: i32) -> bool {
         match self {
             Throttled::Nobody => false,

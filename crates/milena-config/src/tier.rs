@@ -1,13 +1,13 @@
-//! What Kafka refuses of a topic's settings of tiered storage, taken together.
+//! Validates combinations of a topic's tiered storage configs, as Kafka does.
 
 use milena_crds::settings::Config;
 
 use crate::{BrokerConfig, TopicConfig};
 
-/// Checks the settings that a topic is to have, where it had those of `before`.
+/// Validates the new topic config `wanted`. `before` is the current config, or `None` for a new topic.
 ///
 /// # Errors
-/// What is wrong, and what to do.
+/// Returns a message that explains the problem and how to fix it.
 pub fn check_tier_settings(
     broker: &BrokerConfig,
     before: Option<&Config>,
@@ -48,7 +48,7 @@ pub fn check_tier_settings(
         if tier.copy_disabled && local.max(-1) != whole.max(-1) {
             return Err(format!(
                 "When remote.log.copy.disable is true, local.retention.{unit} ({local}) and retention.{unit} ({whole}) \
-                 must be identical, for nothing more is copied. Set local.retention.{unit} to -2."
+                 must be identical because no more segments are uploaded. Set local.retention.{unit} to -2."
             ));
         }
         if local >= 0 && lag > local {
@@ -61,11 +61,11 @@ pub fn check_tier_settings(
     Ok(())
 }
 
-/// Rejects a config change that asks to delete the records that a compacted topic has in the bucket. `has_remote_data` says
-/// whether any partition is recorded as having some.
+/// Rejects a config change that would delete a compacted topic's records from the bucket. `has_remote_data`
+/// is whether any of its partitions is recorded as having records there.
 ///
 /// # Errors
-/// The message of [`compacted_deletion_refusal`].
+/// Returns the message from [`compacted_deletion_refusal`].
 pub fn check_remote_deletion(
     broker: &BrokerConfig,
     topic: &str,
@@ -86,7 +86,7 @@ pub fn check_remote_deletion(
 pub fn compacted_deletion_refusal(topic: &str) -> String {
     format!(
         "remote.log.delete.on.disable does not apply to the compacted topic {topic}, because the bucket may hold the only copy \
-         of its keys. To stop uploads and keep the keys, set remote.storage.enable=true,remote.log.copy.disable=true. To give \
-         the keys up, also set cleanup.policy=delete,retention.ms=-1, and restore both afterwards"
+         of its keys. To stop uploads and keep the keys, set remote.storage.enable=true,remote.log.copy.disable=true. To delete \
+         the keys, also set cleanup.policy=delete,retention.ms=-1, and restore both afterward"
     )
 }

@@ -1,4 +1,4 @@
-//! The settings of one topic: its own, the broker's defaults, Kafka's defaults.
+//! The effective configuration of a topic: its overrides, then the broker's defaults, then Kafka's defaults.
 
 use std::time::Duration;
 
@@ -12,39 +12,39 @@ use super::{
 };
 use crate::Throttled;
 
-/// What appends, reads and retention of a topic go by.
+/// The effective config of a topic, which governs appends, reads and retention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// Longest batch in bytes (`max.message.bytes`).
+    /// Maximum batch size in bytes (`max.message.bytes`).
     pub max_message_bytes: usize,
-    /// Longest record of a compressed batch in bytes (`max.decompressed.message.bytes`).
+    /// Maximum size of one record in a compressed batch, in bytes (`max.decompressed.message.bytes`).
     pub max_decompressed_record_bytes: usize,
-    /// Whether share groups may write dead letters to it (`errors.deadletterqueue.group.enable`).
+    /// Whether share groups may use the topic as a dead-letter topic (`errors.deadletterqueue.group.enable`).
     pub takes_dead_letters: bool,
     /// `min.insync.replicas`.
     pub min_in_sync: MinInSync,
-    /// Codec that batches are stored with, and its level; none: that of the producer.
+    /// The codec and level to store batches with, or `None` to keep the producer's.
     pub compression: Option<Codec>,
-    /// Whether records carry the producer's time or that of the append.
+    /// Whether records carry the producer's timestamp or the log append time.
     pub timestamp_type: TimestampType,
-    /// How far before now a record's time may lie, in milliseconds.
+    /// Maximum time by which a record's timestamp may precede the broker's clock, in milliseconds.
     pub timestamp_before_max_ms: i64,
-    /// How far after now a record's time may lie, in milliseconds.
+    /// Maximum time by which a record's timestamp may be ahead of the broker's clock, in milliseconds.
     pub timestamp_after_max_ms: i64,
-    /// Replicas whose sending is throttled (`leader.replication.throttled.replicas`).
+    /// Replicas that are throttled as leaders (`leader.replication.throttled.replicas`).
     pub throttled_leaders: Throttled,
-    /// Replicas whose fetching is throttled (`follower.replication.throttled.replicas`).
+    /// Replicas that are throttled as followers (`follower.replication.throttled.replicas`).
     pub throttled_followers: Throttled,
-    /// What keys and values have to carry; none where any record is taken.
+    /// Schema validation for keys and values, or `None` if it is disabled for both.
     pub schemas: Option<SchemaDemands>,
-    /// What goes to object storage, and when.
+    /// The tiered storage config.
     pub tier: TierConfig,
-    /// What the log goes by.
+    /// The config of the local log.
     pub log: LogConfig,
 }
 
 impl TopicConfig {
-    /// The settings in force for a topic with these settings of its own.
+    /// Returns the effective config of a topic whose overrides are `own`.
     pub fn resolve(broker: &BrokerConfig, own: &Config) -> TopicConfig {
         let settings = Effective { broker: &broker.values, own };
         let timestamp_type = match settings.get::<String>("message.timestamp.type").as_str() {
@@ -95,43 +95,45 @@ impl TopicConfig {
         }
     }
 
-    /// Whether records may be deleted from the start of the log on request.
+    /// Returns whether DeleteRecords is allowed, which requires the `delete` cleanup policy.
     pub fn deletes_records(&self) -> bool {
         self.log.cleanup_delete
     }
 }
 
-/// Whether keys and values have to name a schema, and of which subject.
+/// A topic's schema validation config. `None` disables validation for the key or the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SchemaDemands {
-    /// `confluent.key.schema.validation` and `confluent.key.subject.name.strategy`.
+    /// The subject name strategy for keys (`confluent.key.schema.validation`,
+    /// `confluent.key.subject.name.strategy`).
     pub key: Option<SubjectStrategy>,
-    /// The same for values.
+    /// The subject name strategy for values.
     pub value: Option<SubjectStrategy>,
 }
 
-/// How the subject of a key or a value is named.
+/// The strategy that derives the schema registry subject of a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubjectStrategy {
-    /// After the topic.
+    /// From the topic name.
     TopicName,
-    /// After the record's type.
+    /// From the record's type name.
     RecordName,
-    /// After both.
+    /// From the topic name and the record's type name.
     TopicRecordName,
 }
 
-/// How many replicas have to be in sync.
+/// The value of `min.insync.replicas` and its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MinInSync {
-    /// As many, for a setting says so.
+    /// A value that is set explicitly on the topic or the broker.
     Set(usize),
-    /// The cluster's default, but always one less than there are: no topic stops taking writes for a default.
+    /// The cluster's default. It is capped at the replication factor minus 1, so that a default never blocks
+    /// writes when one replica is down.
     Usual(usize),
 }
 
 impl MinInSync {
-    /// What is in force for a topic with these settings of its own.
+    /// Returns the effective value for a topic whose overrides are `own`.
     pub fn resolve(broker: &BrokerConfig, own: &Config) -> MinInSync {
         const NAME: &str = "min.insync.replicas";
         let set = own.get(NAME).or_else(|| broker.values.all().get(NAME));
@@ -141,7 +143,7 @@ impl MinInSync {
         }
     }
 
-    /// What that comes to for a partition in this state.
+    /// Returns the minimum ISR size for a partition in `state`.
     pub fn of(self, state: &PartitionState) -> usize {
         match self {
             MinInSync::Set(count) => count,
@@ -177,7 +179,7 @@ impl Effective<'_> {
     }
 
     fn tier(&self) -> TierConfig {
-        // One value of each of these settings stands for that of another.
+        // Each of these configs has a sentinel value that means "use the value of another config".
         let unless = |name: &str, stands_for: i64, other: i64| match self.get(name) {
             value if value == stands_for => other,
             value => value,
@@ -195,14 +197,15 @@ impl Effective<'_> {
         }
     }
 
-    /// The codec to store with; "producer", and what is no codec, leave batches as they come.
+    /// Returns the codec to store batches with. Returns `None` for `producer` or an unknown name, which keeps
+    /// the producer's codec.
     fn codec(&self) -> Option<Codec> {
         let compression = match self.get::<String>("compression.type").as_str() {
             "uncompressed" => Compression::None,
             name => Compression::from_name(name)?,
         };
         let level = match compression {
-            // -1 is gzip's own default.
+            // -1 selects gzip's default level.
             Compression::Gzip => Some(self.get("compression.gzip.level")).filter(|level| *level != -1),
             Compression::Lz4 => Some(self.get("compression.lz4.level")),
             Compression::Zstd => Some(self.get("compression.zstd.level")),

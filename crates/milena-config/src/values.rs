@@ -1,10 +1,10 @@
-//! Settings by name: those that were set, and the table's defaults for the rest.
+//! Broker configs as strings, and their conversion to typed values.
 
 use std::time::Duration;
 
 use milena_crds::settings::{self, Config, SettingError};
 
-/// Broker settings by Kafka's names; each has passed the table's check.
+/// Validated broker configs by key, with defaults for those that are not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values {
     set: Config,
@@ -12,17 +12,17 @@ pub struct Values {
 }
 
 impl Values {
-    /// Checks each against the table.
+    /// Validates every config in `set`.
     ///
     /// # Errors
-    /// The first that is unknown or wrong, with what is allowed.
+    /// Returns the error for the first unknown key or invalid value. It describes what is allowed.
     pub fn new(set: Config) -> Result<Values, SettingError> {
         settings::check_broker_config(&set)?;
         Ok(Values { set, usual: Config::new() })
     }
 
-    /// Those that pass the check, and what is wrong with the others: for settings that arrive while the broker
-    /// runs, where one wrong value must not take the rest with it.
+    /// Returns the valid configs in `set` and the errors for the rest. Use this for dynamic updates, where
+    /// one invalid value must not discard the others.
     pub fn lenient(set: &Config) -> (Values, Vec<SettingError>) {
         let mut errors = Vec::new();
         let check = |(name, value): &(&String, &milena_crds::ConfigValue)| {
@@ -32,33 +32,33 @@ impl Values {
         (Values { set: passed, usual: Config::new() }, errors)
     }
 
-    /// The value that was set, or the default.
+    /// Returns the value of `name`, or its default if it is not set.
     pub fn text(&self, name: &str) -> &str {
         self.set.get(name).map(|value| value.as_str()).or_else(|| self.default_of(name)).unwrap_or("")
     }
 
-    /// The default: the cluster's, or else the table's.
+    /// Returns the cluster's default for `name`, or else the built-in default.
     fn default_of(&self, name: &str) -> Option<&str> {
         self.usual(name).or_else(|| settings::broker_setting(name)?.default)
     }
 
-    /// The cluster's own default, where it has one.
+    /// Returns the cluster-specific default for `name`, if there is one.
     pub fn usual(&self, name: &str) -> Option<&str> {
         self.usual.get(name).map(|value| value.as_str())
     }
 
-    /// These in a cluster that has such defaults.
+    /// Returns these values with `usual` as the cluster-specific defaults.
     #[must_use]
     pub fn in_cluster(self, usual: &Config) -> Values {
         Values { usual: usual.clone(), ..self }
     }
 
-    /// All that were set.
+    /// Returns all configs that are set explicitly.
     pub fn all(&self) -> &Config {
         &self.set
     }
 
-    /// These with others on top.
+    /// Returns a copy in which `others` override these values.
     #[must_use]
     pub fn with(&self, others: &Values) -> Values {
         let mut all = self.clone();
@@ -67,10 +67,12 @@ impl Values {
     }
 }
 
-/// A type that a setting's text can be read as. Texts have passed the table's check, so a failure to read means
-/// that the table allows more than the type holds: the nearest value is taken.
+/// A type that a config value can be parsed into.
+///
+/// Values are validated beforehand, so parsing does not fail. A value that is valid but out of range for the
+/// type saturates.
 pub trait Typed {
-    /// Reads a text.
+    /// Parses a validated config value.
     fn read(text: &str) -> Self;
 }
 
@@ -106,30 +108,31 @@ impl Typed for i16 {
 }
 
 impl Typed for usize {
-    /// Negative means "no limit" wherever a size is read.
+    /// Treats a negative size as unlimited.
     fn read(text: &str) -> usize {
         usize::try_from(long(text)).unwrap_or(usize::MAX)
     }
 }
 
-/// A number with a fraction, from 0 on, in millionths.
+/// A non-negative decimal number, in millionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Millionths(pub u32);
 
 impl Typed for Millionths {
-    // Such a cast saturates, and NaN is 0.
+    // The cast saturates, and NaN becomes 0.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     fn read(text: &str) -> Millionths {
         Millionths((text.trim().parse().unwrap_or(0.0_f64) * 1e6).round() as u32)
     }
 }
 
-/// Bytes a second, as Kafka has them: a number with a fraction, of which the largest is no limit.
+/// A rate in bytes per second, or `None` for unlimited. Kafka uses a double whose maximum value means
+/// unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate(pub Option<u64>);
 
 impl Typed for Rate {
-    // Such a cast saturates, and NaN is 0.
+    // The cast saturates, and NaN becomes 0.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     fn read(text: &str) -> Rate {
         let bytes = text.trim().parse().unwrap_or(f64::MAX) as u64;
@@ -143,12 +146,12 @@ impl Typed for bool {
     }
 }
 
-/// Which replica consumers read from (KIP-392).
+/// Selects the replica that consumers fetch from (KIP-392).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaSelector {
     /// The leader.
     Leader,
-    /// An in-sync replica in the consumer's own rack, where there is one.
+    /// An in-sync replica in the consumer's rack, if there is one.
     RackAware,
 }
 
@@ -161,12 +164,13 @@ impl Typed for ReplicaSelector {
     }
 }
 
-/// What brokers speak with each other (`security.inter.broker.protocol`). Who they are they prove with either.
+/// The security protocol between brokers (`security.inter.broker.protocol`). Brokers authenticate each other
+/// with either protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityProtocol {
-    /// Plain text.
+    /// Unencrypted.
     Plaintext,
-    /// TLS.
+    /// Encrypted with TLS.
     Ssl,
 }
 
@@ -187,7 +191,7 @@ impl Typed for String {
 }
 
 impl Typed for Duration {
-    /// Milliseconds.
+    /// Parses a number of milliseconds.
     fn read(text: &str) -> Duration {
         Duration::from_millis(u64::try_from(long(text)).unwrap_or(0))
     }

@@ -1,4 +1,4 @@
-//! Which connections are taken: so many of a broker, and so many from one address.
+//! Limits the number of connections per broker and per IP address.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
@@ -7,40 +7,44 @@ use thiserror::Error;
 
 use super::news::News;
 
-/// Of the files that this process may have open, connections get so much: a log that cannot open its next segment is worse
-/// off than a client that has to wait.
+/// Connections may use 1/N of the open file limit. The rest is kept for logs, because failing to open a
+/// segment is worse than making a client wait.
 const FILES_SHARE: usize = 2;
 
-/// How many connections there may be; both can change while connections are open, which then stay.
+/// The configured connection limits. Lowering a limit does not close existing connections.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// Of the broker (`max.connections`).
+    /// Maximum number of connections to the broker (`max.connections`).
     pub all: usize,
-    /// From one address (`max.connections.per.ip`, KIP-308).
+    /// Maximum number of connections from one IP address (`max.connections.per.ip`, KIP-308).
     pub per_ip: usize,
 }
 
-/// Why a connection has no place.
+/// The limit that caused a connection to be rejected, with the current count.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Full {
-    /// The broker has as many as it may have.
-    #[error("{0} connections are open (max.connections, or what the memory limit allows)")]
+    /// The broker-wide connection limit.
+    #[error(
+        "connection limit reached: {0} connections are open (raise max.connections or the broker's memory limit)"
+    )]
     Broker(usize),
-    /// So many of the files that the process may have open are connections.
-    #[error("{0} connections are open, as many as the limit on open files allows (ulimit -n, LimitNOFILE)")]
+    /// The share of the open file limit that connections may use.
+    #[error("open file limit reached: {0} connections are open (raise ulimit -n or LimitNOFILE)")]
     Files(usize),
-    /// That address has as many as it may have.
-    #[error("{0} connections from its address are open (max.connections.per.ip)")]
+    /// The limit per IP address.
+    #[error(
+        "per-address limit reached: {0} connections from this address are open (raise max.connections.per.ip)"
+    )]
     Address(usize),
 }
 
-/// The connections that are open, by address.
+/// Counts open connections, in total and by IP address.
 #[derive(Debug)]
 pub struct Connections {
-    /// As many as the files that the process may have open allow.
+    /// Maximum number of connections that the open file limit allows.
     most: usize,
     counts: Mutex<Counts>,
-    /// Whether a refusal is told: a client that is refused may try again a thousand times a second.
+    /// Rate limiter for logging rejections, because a rejected client may retry 1,000 times per second.
     pub news: News,
 }
 
@@ -50,7 +54,7 @@ struct Counts {
     by_ip: HashMap<IpAddr, usize>,
 }
 
-/// The place of one connection, until it is dropped.
+/// A guard that counts one connection as open until it is dropped.
 #[derive(Debug)]
 pub struct Slot {
     connections: Arc<Connections>,
@@ -58,17 +62,17 @@ pub struct Slot {
 }
 
 impl Connections {
-    /// None are open, in a process that may have `files` open.
+    /// Creates a counter for a process whose open file limit is `files`.
     pub fn new(files: usize) -> Connections {
         Connections { most: files / FILES_SHARE, counts: Mutex::default(), news: News::default() }
     }
 
-    /// A place for one more connection from `ip`.
+    /// Admits one more connection from `ip`.
     ///
     /// # Errors
-    /// Which limit is reached.
+    /// Returns the limit that has been reached.
     pub fn admit(self: &Arc<Self>, ip: IpAddr, limits: ConnectionLimits) -> Result<Slot, Full> {
-        // An IPv4 client is the same one over a socket of IPv6.
+        // Count an IPv4-mapped IPv6 address as the IPv4 address.
         let ip = ip.to_canonical();
         let mut counts = self.counts.lock();
         if counts.all >= limits.all {
@@ -86,7 +90,7 @@ impl Connections {
         Ok(Slot { connections: self.clone(), ip })
     }
 
-    /// How many are open.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.counts.lock().all
     }

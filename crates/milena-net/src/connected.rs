@@ -1,4 +1,4 @@
-//! The clients that are connected to a broker, for people who ask.
+//! Tracks the clients that are connected to a broker, so that administrators can list them.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::Peer;
 
-/// Clients that have logged in, or need not.
+/// The connected clients that have authenticated, or whose listener requires no authentication.
 #[derive(Default)]
 pub struct ConnectedClients {
     next_number: AtomicU64,
@@ -26,14 +26,14 @@ pub struct ListedClient {
 }
 
 impl ConnectedClients {
-    /// Lists a client from now on.
+    /// Adds a client that connected at `now_ms`. It stays listed until the returned guard is dropped.
     pub fn add(self: &Arc<Self>, peer: &Arc<Peer>, now_ms: i64) -> ListedClient {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         self.by_number.lock().insert(number, (peer.clone(), now_ms));
         ListedClient { clients: self.clone(), number }
     }
 
-    /// Each client with the time at which it came, the oldest first.
+    /// Returns each client with its connection time in milliseconds, oldest first.
     pub fn list(&self) -> Vec<(Arc<Peer>, i64)> {
         self.by_number.lock().values().cloned().collect()
     }

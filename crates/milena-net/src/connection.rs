@@ -1,5 +1,5 @@
-//! A connection to a client, to another broker, or of a program that asks over HTTP. All bytes of a connection pass through
-//! here, and no other code knows whether they are encrypted.
+//! A connection to a Kafka client, another broker or an HTTP client. All socket I/O goes through this module,
+//! which hides whether the connection is encrypted.
 
 use std::{
     io,
@@ -43,52 +43,52 @@ use super::{
     tls::Tls,
 };
 
-/// What is known to come is waited for in pieces of this size: a packet within the machine, 64 KiB, is copied in about the
-/// time that waking its reader takes.
+/// Maximum number of bytes to wait for before the reader is woken. Waking it for every 64 KiB loopback packet
+/// would cost about as much as copying the packet.
 const PIECE: usize = 512 * 1024;
-/// A buffer without room is given so much.
+/// Number of bytes to reserve when the read buffer is full.
 const LEAST_ROOM: usize = 64;
-/// Less than this is taken as it comes.
+/// If at most this many bytes are missing, the reader is woken as soon as any arrive.
 const LITTLE: usize = 64 * 1024;
 
 /// An open connection.
 #[derive(Debug)]
 pub struct Connection {
     pub(super) tcp: TcpStream,
-    /// What encrypts it, where it is encrypted.
+    /// The TLS state, if the connection is encrypted.
     tls: Option<Box<Tls>>,
     peer: Arc<Peer>,
-    /// So many bytes have to arrive before the reader is woken, as the system was told last.
+    /// The socket's current receive low watermark (`SO_RCVLOWAT`), in bytes.
     wakes_at: AtomicUsize,
 }
 
-/// The other end of a connection, as far as it is known.
+/// Information about the remote end of a connection.
 #[derive(Debug)]
 pub struct Peer {
-    /// Its address: one of IPv4 is shown as such, also where it came by a socket of IPv6.
+    /// The remote address. An IPv4-mapped IPv6 address is converted to IPv4.
     pub remote: SocketAddr,
-    /// The address on which it reached this broker, or was reached from.
+    /// The local address of the connection.
     pub local: SocketAddr,
-    /// The listener by which it came, as that was then.
+    /// The listener's config at the time the connection was accepted.
     pub listener: Arc<ServedListener>,
-    /// What clients of that listener are told now as the addresses of brokers.
+    /// The listener's current advertised broker addresses.
     pub addresses: Addresses,
-    /// The beginning of the first `client.id` that it sent.
+    /// The first `client.id` that the peer sent, truncated if it is long.
     pub client_id: OnceLock<String>,
-    /// Client software and version, where it told (KIP-511).
+    /// The client software name and version, if the client reported them (KIP-511).
     pub software: Mutex<Option<(String, String)>>,
-    /// The user, as far as it has proven that.
+    /// The authenticated principal. Anonymous until the peer authenticates.
     pub principal: ArcSwap<Principal>,
-    /// Which process of this cluster it is, where it has proven to be one.
+    /// The peer's identity, if it has authenticated as a broker or the operator of this cluster.
     pub member: OnceLock<Member>,
-    /// The certificates that it has shown in its handshake and that were found good, its own first.
+    /// The verified certificate chain from the TLS handshake, leaf first.
     pub certificates: OnceLock<Vec<CertificateDer<'static>>>,
-    /// How often it was sent to other replicas without having asked for that.
+    /// How often the peer was redirected to another replica without having asked for follower fetching.
     pub referrals: Mutex<crate::Referrals>,
 }
 
 impl Peer {
-    /// One that has said nothing yet, and came by a listener in plain text for everybody.
+    /// Creates an anonymous peer on a plaintext listener without authentication.
     pub fn new(remote: SocketAddr, local: SocketAddr) -> Peer {
         let unmapped = |mut address: SocketAddr| {
             address.set_ip(address.ip().to_canonical());
@@ -108,21 +108,21 @@ impl Peer {
         }
     }
 
-    /// One that would come by that listener of a broker at that address.
+    /// Creates a peer as if it had connected to `listener` at the broker address `local`.
     pub fn by(listener: ServedListener, remote: SocketAddr, local: IpAddr) -> Peer {
         let addresses = Arc::new(ArcSwap::from_pointee(listener.addresses.clone()));
         let local = SocketAddr::new(local, listener.port);
         Peer { listener: Arc::new(listener), addresses, ..Peer::new(remote, local) }
     }
 
-    /// Whether it has proven to be a broker of this cluster.
+    /// Returns whether the peer has authenticated as a broker of this cluster.
     pub fn is_broker(&self) -> bool {
         matches!(self.member.get(), Some(Member::Broker(_)))
     }
 }
 
 impl Connection {
-    /// One that was accepted from that address, or made to it.
+    /// Wraps an accepted or outgoing TCP stream to `remote`.
     pub(super) fn new(tcp: TcpStream, remote: SocketAddr) -> io::Result<Connection> {
         let peer = Peer::new(remote, tcp.local_addr()?);
         Ok(Connection { tcp, tls: None, peer: Arc::new(peer), wakes_at: AtomicUsize::new(1) })
@@ -131,7 +131,7 @@ impl Connection {
     /// Connects to another broker.
     ///
     /// # Errors
-    /// It cannot be reached, or not within that time.
+    /// Fails if the broker is unreachable or the attempt times out.
     pub async fn open(host: &str, port: u16, patience: Duration) -> io::Result<Connection> {
         let tcp = timeout(patience, TcpStream::connect((host, port))).await??;
         tcp.set_nodelay(true)?;
@@ -139,7 +139,8 @@ impl Connection {
         Connection::new(tcp, remote)
     }
 
-    /// Notes by which listener it came, before anybody else knows the other end.
+    /// Records the listener that accepted the connection. Call this before the [`Peer`] is shared, because it
+    /// replaces it.
     #[must_use]
     pub fn came_by(mut self, listener: &Arc<ServedListener>, addresses: &Addresses) -> Connection {
         let (listener, addresses) = (listener.clone(), addresses.clone());
@@ -148,18 +149,19 @@ impl Connection {
         self
     }
 
-    /// Waits for the other side's handshake, and encrypts all that follows.
+    /// Performs the server side of a TLS handshake, and encrypts all further traffic.
     ///
     /// # Errors
-    /// It speaks no TLS, is not trusted, or takes longer.
+    /// Fails if the peer does not use TLS, is not trusted, or the handshake times out.
     pub async fn accept_tls(self, config: Arc<ServerConfig>, patience: Duration) -> io::Result<Connection> {
         self.encrypt(Session::server(config).map_err(io::Error::other)?, patience).await
     }
 
-    /// Begins a handshake with a server that has to prove that it is called so, and encrypts all that follows.
+    /// Performs the client side of a TLS handshake, verifying the name `server`, and encrypts all further
+    /// traffic.
     ///
     /// # Errors
-    /// It speaks no TLS, is not trusted, or takes longer.
+    /// Fails if the peer does not use TLS, is not trusted, or the handshake times out.
     pub async fn connect_tls(
         self,
         config: Arc<ClientConfig>,
@@ -172,18 +174,22 @@ impl Connection {
     async fn encrypt(mut self, session: Session, patience: Duration) -> io::Result<Connection> {
         let tls = Tls::new(session);
         timeout(patience, tls.shake_hands(&self.tcp)).await.map_err(|_| {
-            io::Error::new(io::ErrorKind::TimedOut, format!("no TLS handshake within {patience:?}"))
+            io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("TLS handshake timed out after {} ms", patience.as_millis()),
+            )
         })??;
-        // Nobody has set it before: a connection is encrypted once.
+        // This cannot fail, because a connection has only one handshake.
         let _ = self.peer.certificates.set(tls.peer_certificates());
         self.tls = Some(Box::new(tls));
         Ok(self)
     }
 
-    /// Goes on in plain text on the same connection. Both sides have to do so, once each has read what the other had to say.
+    /// Ends the TLS session and continues in plaintext on the same connection. Both sides must call this,
+    /// each after it has read all encrypted data from the other.
     ///
     /// # Errors
-    /// The other side goes on in TLS, or does not answer in time.
+    /// Fails if the peer sends more encrypted data, or does not end the session in time.
     pub async fn leave_tls(mut self, patience: Duration) -> io::Result<Connection> {
         if let Some(tls) = self.tls.take() {
             timeout(patience, tls.leave(&self.tcp)).await??;
@@ -191,10 +197,10 @@ impl Connection {
         Ok(self)
     }
 
-    /// Waits for the first byte of a new connection, and leaves it unread.
+    /// Waits for the first byte of a new connection and returns it without consuming it.
     ///
     /// # Errors
-    /// What the socket says; `UnexpectedEof` where the other side has closed.
+    /// Returns `UnexpectedEof` if the peer has closed the connection, or the socket's error.
     pub async fn peek_byte(&self) -> io::Result<u8> {
         let mut first = [0];
         match self.tcp.peek(&mut first).await? {
@@ -203,33 +209,34 @@ impl Connection {
         }
     }
 
-    /// Whether what is sent is encrypted.
+    /// Returns whether the connection is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// The other end.
+    /// Returns the remote end of the connection.
     pub fn peer(&self) -> &Arc<Peer> {
         &self.peer
     }
 
-    /// Tells the system what the settings say of connections, of which so many are open.
+    /// Applies the socket options from `config`. `open` is the number of open connections.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// Fails if the connection is already closed.
     pub fn prepare(&self, config: &BrokerConfig, open: usize) -> io::Result<()> {
         socket::prepare(&self.tcp, config, open)
     }
 
-    /// Has the system hold at most so many bytes that are not read yet.
+    /// Limits the kernel's receive buffer to `bytes`.
     pub fn limit_receive_buffer(&self, bytes: usize) {
         socket::limit_receive_buffer(&self.tcp, bytes);
     }
 
-    /// Appends what has arrived to the buffer, as far as it has room; 0 where the other side has closed.
+    /// Reads available bytes into the spare capacity of `buffer`. Returns their number, or 0 if the peer has
+    /// closed the connection.
     ///
     /// # Errors
-    /// `WouldBlock` where nothing has arrived.
+    /// Returns `WouldBlock` if no bytes are available.
     pub fn try_read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         match &self.tls {
             None => self.tcp.try_read_buf(buffer),
@@ -246,10 +253,10 @@ impl Connection {
         }
     }
 
-    /// Waits for something to read.
+    /// Waits until the connection is readable.
     ///
     /// # Errors
-    /// What the socket says.
+    /// Returns the socket's error.
     pub async fn readable(&self) -> io::Result<()> {
         if self.tls.as_ref().is_some_and(|tls| tls.has_news()) {
             return Ok(());
@@ -257,9 +264,10 @@ impl Connection {
         self.tcp.readable().await
     }
 
-    /// Has [`Connection::readable`] end when `missing` bytes are there, or a good part of them, and with the connection.
+    /// Makes [`Connection::readable`] wait until `missing` bytes, or a large part of them, have arrived, or
+    /// until the connection closes.
     pub fn wake_reader_for(&self, missing: usize) {
-        // A part may have left the socket already, without being readable.
+        // An incomplete TLS record has already left the socket, but cannot be decrypted yet.
         let missing = missing.saturating_sub(self.tls.as_ref().map_or(0, |tls| tls.partial()));
         let bytes = Some(missing.min(PIECE)).filter(|bytes| *bytes > LITTLE).unwrap_or(1);
         if self.wakes_at.swap(bytes, Ordering::Relaxed) != bytes {
@@ -267,38 +275,39 @@ impl Connection {
         }
     }
 
-    /// How many bytes have arrived and are not read yet.
+    /// Returns the number of bytes that have arrived but have not been read.
     ///
     /// # Errors
-    /// What the socket says.
+    /// Returns the socket's error.
     pub fn unread(&self) -> io::Result<usize> {
         let inside = self.tls.as_ref().map_or(0, |tls| tls.unread());
         Ok(usize::try_from(ioctl_fionread(&self.tcp)?).unwrap_or(usize::MAX).saturating_add(inside))
     }
 
-    /// Bytes that were encrypted and that the system has not taken yet.
+    /// Returns the number of encrypted bytes that the socket has not accepted yet.
     pub fn unsent(&self) -> usize {
         self.tls.as_ref().map_or(0, |tls| tls.unsent())
     }
 
-    /// Whether the other side has closed the connection.
+    /// Returns whether the peer has closed the connection.
     pub fn is_closed(&self) -> bool {
         matches!(self.tcp.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
             || self.tls.as_ref().is_some_and(|tls| tls.is_closed())
     }
 
-    /// An error where the other side has closed the connection.
+    /// Checks that the peer has not closed the connection.
     ///
     /// # Errors
-    /// `ConnectionReset`
+    /// Returns `ConnectionReset` if it has.
     pub fn check_open(&self) -> io::Result<()> {
         if self.is_closed() { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(()) }
     }
 
-    /// Writes as much as the system takes now.
+    /// Writes as many bytes as the socket accepts without blocking, and returns their number.
     ///
     /// # Errors
-    /// `WouldBlock` where it takes nothing, or not all of what was encrypted: the next call has to bring the same bytes.
+    /// Returns `WouldBlock` if the socket accepts nothing, or only part of the encrypted data. The next call
+    /// must then pass the same bytes.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match &self.tls {
             None => self.tcp.try_write(bytes),
@@ -313,10 +322,11 @@ impl Connection {
         }
     }
 
-    /// Writes as much of a frame as the system takes now, files without a copy.
+    /// Writes as much of `frame` as the socket accepts without blocking. On a plaintext connection, file
+    /// ranges are sent without copying.
     ///
     /// # Errors
-    /// `WouldBlock` as with [`Connection::try_write`], else what the socket or a file says.
+    /// Returns `WouldBlock` like [`Connection::try_write`], or an error from the socket or a file.
     pub fn try_send(&self, frame: &mut ResponseFrame) -> io::Result<usize> {
         match &self.tls {
             None => send::write_some(&self.tcp, frame),
@@ -324,18 +334,18 @@ impl Connection {
         }
     }
 
-    /// Waits until something can be written.
+    /// Waits until the connection is writable.
     ///
     /// # Errors
-    /// What the socket says.
+    /// Returns the socket's error.
     pub async fn writable(&self) -> io::Result<()> {
         self.tcp.writable().await
     }
 
-    /// Writes all of that, however long the other side takes.
+    /// Writes all of `slices`, without a timeout.
     ///
     /// # Errors
-    /// What the socket says.
+    /// Returns the socket's error.
     pub async fn write_all(&self, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
         while !slices.is_empty() {
             match self.try_write_vectored(slices) {
@@ -348,7 +358,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Holds back packets that are not full, or lets them go; answers whether the system does that.
+    /// Sets or clears `TCP_CORK`, which holds back partial packets. Returns whether the operating system
+    /// supports it.
     pub fn hold_partial_packets(&self, hold: bool) -> bool {
         milena_system::hold_partial_packets(&self.tcp, hold)
     }

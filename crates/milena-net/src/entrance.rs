@@ -1,4 +1,4 @@
-//! How connections come in at a port: in plain text or by a handshake, and what clients are told there.
+//! The runtime state of a listener: its TLS config and advertised addresses.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
@@ -9,26 +9,26 @@ use tokio::sync::watch;
 
 use super::{Connection, handshakes::Handshakes};
 
-/// What clients of a listener are told as the addresses of brokers: those of now, however long they are connected.
+/// A listener's advertised addresses, by broker ID. Existing connections see updates.
 pub type Addresses = Arc<ArcSwap<BTreeMap<i32, HostPort>>>;
 
-/// A listener as new connections find it.
+/// The state of a listener that applies to new connections.
 #[derive(Debug)]
 pub struct Entrance {
-    /// What the control plane says of it.
+    /// The listener's config from the control plane.
     pub listener: Arc<ServedListener>,
-    /// What its clients are told.
+    /// The broker addresses advertised to its clients.
     pub addresses: Addresses,
     tls: Option<Arc<ServerConfig>>,
-    /// Ends the connections that came in here.
+    /// Signals the listener's connections to close.
     close: Arc<watch::Sender<bool>>,
 }
 
 impl Entrance {
-    /// One that nobody has come in by.
+    /// Creates the state for `listener`.
     ///
     /// # Errors
-    /// Its certificate cannot be used.
+    /// Fails if the listener's certificates or key are invalid.
     pub fn new(listener: ServedListener) -> Result<Entrance, String> {
         let tls = listener.tls.as_ref().map(|tls| {
             let clients = tls.client_authorities.as_deref().map(str::as_bytes);
@@ -43,7 +43,7 @@ impl Entrance {
         })
     }
 
-    /// One in plain text, for everybody.
+    /// Returns the config of a plaintext listener without authentication.
     pub fn plain(port: u16) -> ServedListener {
         ServedListener {
             name: "plain".to_owned(),
@@ -55,8 +55,10 @@ impl Entrance {
         }
     }
 
-    /// Takes the place of another one. Clients that came in there stay, unless they would have to come in in another way now:
-    /// a new certificate or address disturbs nobody.
+    /// Takes over from the listener's previous state, `before`.
+    ///
+    /// Existing connections are closed if the listener's name, its use of TLS or its authentication changed.
+    /// A new certificate or advertised address does not affect them.
     #[must_use]
     pub fn instead_of(mut self, before: &Entrance) -> Entrance {
         let way = |entrance: &Entrance| {
@@ -78,20 +80,21 @@ impl Entrance {
         self
     }
 
-    /// Ends the connections that came in here, once they have the answers that they wait for.
+    /// Tells the listener's connections to close after they have sent their pending responses.
     pub fn close(&self) {
         self.close.send_replace(true);
     }
 
-    /// Turns true when connections are to end.
+    /// Returns a receiver whose value becomes `true` when the connections must close.
     pub fn closed(&self) -> watch::Receiver<bool> {
         self.close.subscribe()
     }
 
-    /// Lets a connection in: behind its handshake, where there is one.
+    /// Associates a new connection with this listener, and performs the TLS handshake if the listener uses
+    /// TLS.
     ///
     /// # Errors
-    /// The handshake fails, or takes too long.
+    /// Fails if the handshake fails or times out.
     pub async fn admit(
         &self,
         connection: Connection,
@@ -105,7 +108,8 @@ impl Entrance {
     }
 }
 
-/// The address that a client is told where the document leaves its host open: the one that it has reached.
+/// Returns the host to advertise for `address`. If its host is empty, that is the IP address that the client
+/// connected to.
 pub fn host_for(address: &HostPort, reached: SocketAddr) -> String {
     if address.host.is_empty() { reached.ip().to_canonical().to_string() } else { address.host.clone() }
 }

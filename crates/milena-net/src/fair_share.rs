@@ -1,29 +1,31 @@
-//! How much one connection moves before the others go on.
+//! Makes a busy connection yield to other tasks.
 
 use tokio::task::yield_now;
 
-/// A millisecond's work at most: a large request, or a piece of a large answer.
+/// Number of bytes after which a connection yields. This takes at most about 1 ms: one large request, or part
+/// of a large response.
 const SHARE: usize = 256 * 1024;
 
-/// What a connection has moved since the others went on.
+/// Counts the bytes that a connection has transferred since it last yielded.
 ///
-/// A connection that always finds the next request in its socket would go on for hundreds of requests, and where no other
-/// thread was awake when it began, none polls the other sockets meanwhile: a producer of requests of
-/// 1 MB kept all others waiting for a second.
+/// A connection whose next request is always ready would otherwise handle hundreds of requests in a row. If
+/// all other worker threads are parked, nothing polls the other sockets meanwhile. A single producer of 1 MB
+/// requests can stall all other clients for a second that way.
 #[derive(Debug, Default)]
 pub struct FairShare {
     moved: usize,
 }
 
 impl FairShare {
-    /// So many bytes came or went, and were worked on: others go on where that was enough.
+    /// Counts `bytes` as transferred, and yields if the connection has used up its share.
     pub async fn count(&mut self, bytes: usize) {
         if self.is_used_up_by(bytes) {
             yield_now().await;
         }
     }
 
-    /// The same for a caller that has something to do before others go on: whether it is to let them.
+    /// Counts `bytes` as transferred, and returns whether the caller must yield. Use this instead of
+    /// [`FairShare::count`] if there is work to do before yielding.
     pub fn is_used_up_by(&mut self, bytes: usize) -> bool {
         self.moved = self.moved.saturating_add(bytes);
         let is_used_up = self.moved >= SHARE;

@@ -1,5 +1,7 @@
-//! Reads frames from a connection. An idle connection holds no buffer, and a length that a client only claims
-//! reserves little: the buffer grows with what has arrived.
+//! Reads request frames from a connection.
+//!
+//! An idle connection holds no buffer. The buffer grows as data arrives, so a client cannot cause a large
+//! allocation merely by declaring a large frame.
 
 use std::{io, pin::pin, task::Poll, time::Duration};
 
@@ -15,53 +17,55 @@ use tokio::{
 
 use super::{Connection, Limits};
 
-/// First read of a request: most requests are smaller.
+/// Minimum size of the first read of a request, in bytes. Most requests are smaller.
 const FIRST_READ: usize = 4 * 1024;
-/// First read of a connection whose last request was larger, at most: what a producer sends is about as long each time.
+/// Maximum size of the first read, in bytes. The read is sized like the previous request, because a
+/// producer's requests tend to have similar sizes.
 const LARGEST_FIRST_READ: usize = 64 * 1024;
-/// Reserved at once for a frame whose length is known; the rest of a longer one, when this much has arrived.
+/// Maximum number of bytes to allocate based on the declared frame length alone. The rest is allocated after
+/// this many have arrived.
 const TRUSTED: usize = 2 * 1024 * 1024;
 
-/// So many bytes of a request that has begun, or its rest, have to arrive within `milena.request.progress.ms`: while it
-/// arrives it holds memory that others wait for.
+/// Number of bytes of a partial request that must arrive within `milena.request.progress.ms`, unless fewer
+/// remain. A partial request holds memory that other requests may be waiting for.
 const PROGRESS: usize = 64 * 1024;
 
-/// A request's bytes, and its share of the memory budget while they live.
+/// A request's bytes, and its reservation in the request memory budget.
 pub struct Frame {
-    /// The frame without its length.
+    /// The frame without its length prefix.
     pub bytes: Bytes,
-    /// Given back when the request has been answered.
+    /// The reservation, to be released after the request has been handled.
     pub memory: Option<OwnedSemaphorePermit>,
 }
 
-/// What has been read of a connection's next frame.
+/// Buffers a connection's next frame.
 #[derive(Default)]
 pub struct FrameReader {
     buffer: BytesMut,
     memory: Option<OwnedSemaphorePermit>,
-    /// So many bytes of a request have their share of the memory.
+    /// Number of bytes reserved in the memory budget for the current request.
     counted: usize,
-    /// Bytes of the request that have to be there at that time.
+    /// The buffer length that must be reached next, and its deadline.
     due: Option<(usize, Instant)>,
-    /// Length of the last request.
+    /// Length of the previous request, in bytes.
     last: usize,
 }
 
-/// What a client may send.
+/// Limits on the frames that a client may send.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameLimits {
-    /// Longest frame.
+    /// Maximum frame size in bytes.
     pub bytes: usize,
-    /// How long a part of a frame may be on its way.
+    /// Maximum time to wait for the next 64 KiB of a partial frame.
     pub progress: Duration,
 }
 
 impl FrameReader {
-    /// The next frame, or none where the client has closed the connection.
+    /// Returns the next frame, or `None` if the client has closed the connection.
     ///
     /// # Errors
-    /// `InvalidData` for a length that no Kafka client sends, `TimedOut` for a frame that does not arrive, else what
-    /// the socket says.
+    /// Returns `InvalidData` for an invalid frame length, `TimedOut` if a partial frame makes too little
+    /// progress, or the socket's error.
     pub async fn next(
         &mut self,
         connection: &mut Connection,
@@ -75,7 +79,8 @@ impl FrameReader {
                 return Ok(Some(Frame { bytes, memory: self.memory.take() }));
             }
             if self.buffer.is_empty() {
-                // Lets go of a buffer that the last request still shares, and holds nothing while it idles.
+                // Release the buffer that the previous request still shares, so that an idle connection holds
+                // no memory.
                 (self.buffer, self.memory, self.counted) = (BytesMut::new(), None, 0);
                 self.readable(connection, 0).await?;
             }
@@ -91,41 +96,44 @@ impl FrameReader {
         }
     }
 
-    /// Takes a request's share of the memory, once it is known to be larger than most.
+    /// Reserves memory for the current request, if it is known to be larger than `FIRST_READ`.
     async fn reserve_memory(&mut self, wanted: usize, limits: &Limits) {
         let whole = self.buffer.len().saturating_add(wanted);
         if whole > self.counted.max(FIRST_READ) {
-            // A request that holds a part of it while it waits for the rest may wait for others that do the same.
+            // Release the old reservation first. Requests that hold one while waiting for more could
+            // deadlock.
             self.memory = None;
             self.memory = limits.request(whole).await;
             self.counted = whole;
         }
     }
 
-    /// What has arrived and is no request of Kafka's.
+    /// Takes the buffered bytes, for a connection that turns out not to use the Kafka protocol.
     pub fn take_unread(&mut self) -> BytesMut {
         std::mem::take(&mut self.buffer)
     }
 
-    /// Whether part of a request has arrived.
+    /// Returns whether a partial request is buffered.
     pub fn is_mid_frame(&self) -> bool {
         !self.buffer.is_empty()
     }
 
-    /// How many bytes are missing from the frame that has begun.
+    /// Returns the number of bytes missing from the current frame, or the size of the first read if its
+    /// length is not known yet.
     fn wanted(&self, limits: &Limits) -> usize {
         match self.buffer.first_chunk::<4>() {
             Some(length) => {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
                 (length + 4).saturating_sub(self.buffer.len()).max(1)
             }
-            // What is read first is not counted while the request waits for its share.
+            // Keep the first read small, because it is not counted while the request waits for its
+            // reservation.
             None if limits.is_short_of_request_memory() => FIRST_READ,
             None => (self.last + LENGTH_BYTES).next_multiple_of(FIRST_READ).min(LARGEST_FIRST_READ),
         }
     }
 
-    /// When the next part of the frame is to be there; nothing waits for a frame that has not begun.
+    /// Sets the deadline for the next part of the frame. There is no deadline before a frame has started.
     fn set_due(&mut self, wanted: usize, progress: Duration) {
         let here = self.buffer.len();
         if here == 0 {
@@ -136,7 +144,8 @@ impl FrameReader {
         }
     }
 
-    /// Returns when there is something to read: where `missing` bytes are to come, once a good part of them is there.
+    /// Waits until the connection is readable. If `missing` is large, waits until a large part of those bytes
+    /// has arrived.
     async fn readable(&mut self, connection: &Connection, missing: usize) -> io::Result<()> {
         connection.wake_reader_for(missing);
         let Some((part, due)) = self.due else { return connection.readable().await };
@@ -148,21 +157,23 @@ impl FrameReader {
             return connection.readable().await;
         }
         let message = format!(
-            "{} bytes of a request have arrived, and then too few in time (milena.request.progress.ms)",
+            "timed out reading a request: the client stalled after {} bytes (milena.request.progress.ms)",
             self.buffer.len()
         );
         Err(io::Error::new(io::ErrorKind::TimedOut, message))
     }
 
-    /// Reads what has arrived; none where nothing has. Where that is less than there is room for, the socket is not
-    /// asked again before more arrives.
+    /// Reads the available bytes, or returns `None` if there are none. After a short read, the socket is not
+    /// read again until more data arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
         let trusted = TRUSTED.saturating_sub(self.buffer.len());
         self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });
-        // The beginning of the next request would keep all memory of a large one, uncounted, while it waits for its share.
+        // Do not read past the end of a large request. The start of the next request would keep the large
+        // buffer allocated, outside the budget, while it waits for its own reservation.
         let is_large = self.buffer.len().saturating_add(wanted) > LARGEST_FIRST_READ;
         let mut room = (&mut self.buffer).limit(if is_large { wanted } else { usize::MAX });
-        // Without tokio's own count of turns, which would say that nothing is there: see `FairShare`.
+        // Disable Tokio's cooperative budget, whose `Pending` would look like an empty socket. `FairShare`
+        // does the yielding.
         let read = pin!(unconstrained(connection.read_buf(&mut room)));
         match poll!(read) {
             Poll::Ready(read) => Some(read),
@@ -177,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// A reader that has so many bytes more of a request of a megabyte; when the next part has to be there, from now on.
+    /// Adds `arrived` bytes of a 1 MB request to `reader`, and returns the time until the next deadline.
     fn time_left(reader: &mut FrameReader, arrived: usize, progress: Duration) -> Duration {
         reader.buffer.extend_from_slice(&vec![0; arrived]);
         reader.set_due(1_000_000 - reader.buffer.len(), progress);
@@ -187,11 +198,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_arrives_in_useful_parts_has_time_for_each() {
         let (mut reader, progress) = (FrameReader::default(), Duration::from_secs(10));
-        assert_eq!(time_left(&mut reader, 0, progress), Duration::MAX, "nothing has begun");
+        assert_eq!(time_left(&mut reader, 0, progress), Duration::MAX, "no frame has started");
         assert_eq!(time_left(&mut reader, 4, progress), progress);
         for left in [8, 6, 4] {
             advance(progress / 5).await;
-            assert_eq!(time_left(&mut reader, 100, progress), Duration::from_secs(left), "it drips");
+            assert_eq!(
+                time_left(&mut reader, 100, progress),
+                Duration::from_secs(left),
+                "a trickle must not extend the deadline"
+            );
         }
         assert_eq!(time_left(&mut reader, PROGRESS, progress), progress);
     }

@@ -1,5 +1,7 @@
-//! TLS handshakes under way. They cost much more than a request, and any host may ask for one: so many are held at a time, and only
-//! some of them with one address. Others wait for their turn, and no client waits for long.
+//! Limits concurrent TLS handshakes, in total and per IP address.
+//!
+//! A handshake costs much more than a request, and any host can start one. Handshakes beyond the limits wait,
+//! up to a timeout.
 
 use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -12,24 +14,25 @@ use tokio::{
 
 use super::{Connection, news::News};
 
-/// Handshakes at a time.
+/// Maximum number of concurrent handshakes.
 const AT_A_TIME: usize = 256;
-/// Of these with one address: many clients may come by one, from behind a gateway.
+/// Maximum number of concurrent handshakes per IP address. Many clients may share an address behind a
+/// gateway.
 const WITH_ONE_ADDRESS: usize = 64;
-/// A client has so long from its connection to the end of the handshake.
+/// Maximum time from accepting a connection to completing its handshake.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Those of a broker.
+/// A broker's limits on concurrent TLS handshakes.
 #[derive(Debug)]
 pub struct Handshakes {
     all: Semaphore,
-    /// Of addresses with which one is under way or wanted.
+    /// A semaphore for each address that has a running or waiting handshake.
     by_ip: Mutex<HashMap<IpAddr, Arc<Semaphore>>>,
-    /// Whether a failure is told.
+    /// Rate limiter for logging failed handshakes.
     pub news: News,
 }
 
-/// Forgets an address when no handshake needs it any more.
+/// A guard that removes an address from `by_ip` when its last handshake ends.
 struct Turn<'a> {
     handshakes: &'a Handshakes,
     ip: IpAddr,
@@ -43,18 +46,18 @@ impl Default for Handshakes {
 }
 
 impl Handshakes {
-    /// Holds one as its server.
+    /// Performs the server side of a handshake, once the limits allow it.
     ///
     /// # Errors
-    /// It fails, or takes too long; `NotConnected` where the client has left without a word.
+    /// Fails if the handshake fails or times out. Returns `NotConnected` if the client disconnects without
+    /// sending anything.
     pub async fn accept(&self, connection: Connection, config: &Arc<ServerConfig>) -> io::Result<Connection> {
         let end = Instant::now() + TLS_HANDSHAKE_TIMEOUT;
         let late = |_| {
-            let message =
-                format!("the client has not ended its TLS handshake within {TLS_HANDSHAKE_TIMEOUT:?}");
+            let message = format!("TLS handshake timed out after {} s", TLS_HANDSHAKE_TIMEOUT.as_secs());
             io::Error::new(io::ErrorKind::TimedOut, message)
         };
-        // A load balancer that only looks whether the port is open takes no turn.
+        // Wait for data first, so that a load balancer's TCP health check does not take a permit.
         timeout_at(end, connection.readable()).await.map_err(late)??;
         if connection.is_closed() && connection.unread()? == 0 {
             return Err(io::ErrorKind::NotConnected.into());
@@ -77,7 +80,7 @@ impl Handshakes {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut by_ip = self.handshakes.by_ip.lock();
-        // The table's and this one.
+        // One reference is in the map, and one is ours.
         if Arc::strong_count(&self.turns) <= 2 {
             by_ip.remove(&self.ip);
         }

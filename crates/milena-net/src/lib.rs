@@ -1,5 +1,13 @@
-//! Sockets: accepts connections, encrypts them and cuts them into frames. Nothing outside knows how a connection
-//! sends and receives.
+//! Broker networking: accepts connections, encrypts them, and splits their byte streams into request frames.
+//!
+//! - [`Listener`] accepts TCP connections, and [`Entrance`] applies a listener's TLS config to them.
+//! - [`Connection`] is the only type that reads from or writes to a socket, so other crates need not know
+//!   whether a connection is encrypted.
+//! - [`FrameReader`] reads requests from a connection.
+//! - [`Limits`] holds the connection limits and memory budgets that all connections share.
+//!
+//! An idle connection holds no buffer, and a large request reserves its memory in the budget before it is
+//! read.
 
 mod admission;
 mod connected;

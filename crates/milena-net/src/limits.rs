@@ -1,4 +1,4 @@
-//! What all connections of a broker may use together.
+//! Limits and memory budgets that all connections of a broker share.
 
 use std::sync::{
     Arc,
@@ -10,30 +10,33 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::{admission::Connections, handshakes::Handshakes, news::News};
 
-/// Requests are counted against the memory budget in units of this many bytes.
+/// Granularity of the request memory budget, in bytes.
 const UNIT: usize = 1024;
 
-/// Of the memory that this process may use, requests get this part where no setting says.
+/// By default, requests may use 1/N of the memory available to the process.
 const REQUESTS_SHARE: usize = 4;
 
-/// Connections, and budgets for the bytes of requests that are being read or answered and for those of answers.
+/// A broker's connection limits, and its memory budgets for in-flight requests and unsent responses.
 #[derive(Debug)]
 pub struct Limits {
-    /// Those that are open.
+    /// The open connections.
     pub connections: Arc<Connections>,
-    /// Those that are not through with it.
+    /// The TLS handshakes in progress.
     pub handshakes: Arc<Handshakes>,
-    /// Whether a client is told of that speaks something else.
+    /// Rate limiter for logging clients that use the wrong protocol.
     pub misunderstood: News,
     request_memory: Arc<Semaphore>,
     request_units: usize,
-    /// Memory of answers that their clients are slow to take.
+    /// The memory budget for responses that clients have not read yet.
     pub responses: Responses,
 }
 
 impl Limits {
-    /// `request_bytes` of requests in memory (`queued.max.request.bytes`; `usize::MAX`: a quarter of what the process
-    /// may use), and `response_bytes` of answers that wait (`milena.queued.max.response.bytes`).
+    /// Creates the limits.
+    ///
+    /// `request_bytes` is the request budget (`queued.max.request.bytes`), where `usize::MAX` selects a
+    /// quarter of the available memory. `response_bytes` is the response budget
+    /// (`milena.queued.max.response.bytes`).
     pub fn new(request_bytes: usize, response_bytes: usize) -> Limits {
         let request_bytes = match request_bytes {
             usize::MAX => {
@@ -52,25 +55,26 @@ impl Limits {
         }
     }
 
-    /// Whether requests take more than half of their budget.
+    /// Returns whether more than half of the request budget is in use.
     pub fn is_short_of_request_memory(&self) -> bool {
         self.request_memory.available_permits() < self.request_units / 2
     }
 
-    /// Waits until `bytes` of a request fit into the budget. A request larger than all of it waits for all of it.
+    /// Waits until `bytes` can be reserved in the request budget. A request larger than the budget reserves
+    /// all of it.
     pub async fn request(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = u32::try_from(bytes.div_ceil(UNIT).min(self.request_units)).unwrap_or(u32::MAX);
         self.request_memory.clone().acquire_many_owned(units).await.ok()
     }
 }
 
-/// Files that this process may have open.
+/// Returns the open file limit of this process.
 fn files() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
-/// The memory of answers that wait for their clients. What lies in files takes none.
+/// The memory budget for responses that are waiting to be sent. File-backed records do not count.
 #[derive(Debug)]
 pub struct Responses {
     limit: usize,
@@ -78,7 +82,7 @@ pub struct Responses {
     room: Notify,
 }
 
-/// One answer that waits.
+/// One response's share of the response budget, which is released on drop.
 #[derive(Debug)]
 pub struct WaitingAnswer<'a> {
     responses: &'a Responses,
@@ -90,17 +94,17 @@ impl Responses {
         Responses { limit, waiting: AtomicUsize::new(0), room: Notify::new() }
     }
 
-    /// Bytes of answers that wait.
+    /// Returns the total size of the waiting responses, in bytes.
     pub fn bytes(&self) -> usize {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// Whether they take all that they may.
+    /// Returns whether the budget is exhausted.
     pub fn is_full(&self) -> bool {
         self.bytes() >= self.limit
     }
 
-    /// Waits until they take less than they may.
+    /// Waits until the budget is no longer exhausted.
     pub async fn room(&self) {
         while self.is_full() {
             let room = self.room.notified();
@@ -110,14 +114,14 @@ impl Responses {
         }
     }
 
-    /// An answer that begins to wait; it holds nothing yet.
+    /// Registers a waiting response that holds no memory yet.
     pub fn waiting(&self) -> WaitingAnswer<'_> {
         WaitingAnswer { responses: self, bytes: 0 }
     }
 }
 
 impl WaitingAnswer<'_> {
-    /// The answer holds so many bytes now.
+    /// Sets the number of bytes that the response holds.
     pub fn holds(&mut self, bytes: usize) {
         let (waiting, limit) = (&self.responses.waiting, self.responses.limit);
         let before = match bytes.checked_sub(self.bytes) {

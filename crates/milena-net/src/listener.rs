@@ -1,4 +1,4 @@
-//! An address on which connections are accepted. A broker may have several.
+//! A listening TCP socket. A broker may have several.
 
 use std::{
     io,
@@ -10,11 +10,11 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::Connection;
 
-/// Connections that wait to be accepted: as many as `TcpListener::bind` allows.
+/// Length of the accept queue. `TcpListener::bind` uses the same value.
 const BACKLOG: u32 = 128;
 
-/// For `0.0.0.0` or `[::]`, the address that takes IPv4 and IPv6, or IPv4 alone where the kernel has no IPv6. Any other address
-/// stays as it is.
+/// Maps the wildcard addresses `0.0.0.0` and `[::]` to the dual-stack wildcard, or to `0.0.0.0` if the kernel
+/// has no IPv6. Returns any other address unchanged.
 pub fn with_both_families(address: SocketAddr) -> SocketAddr {
     if !address.ip().is_unspecified() {
         return address;
@@ -25,7 +25,7 @@ pub fn with_both_families(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// A socket on `[::]` that takes IPv4, too, whatever `net.ipv6.bindv6only` says.
+/// Binds a dual-stack socket to `[::]`, regardless of `net.ipv6.bindv6only`.
 fn bind_both_families(port: u16) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v6()?;
     SockRef::from(&socket).set_only_v6(false)?;
@@ -42,10 +42,11 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens on an address, which `flag` of the command line chooses. `[::]` is every address of both families.
+    /// Listens on `address`, where `[::]` means all IPv4 and IPv6 addresses. `flag` is the command-line flag
+    /// that sets the address, for error messages.
     ///
     /// # Errors
-    /// Why that is not possible, and what to do.
+    /// Returns a message that explains the failure and how to fix it.
     pub async fn bind(address: SocketAddr, flag: &str) -> Result<Listener, String> {
         let bound = async {
             let tcp = match address.ip() == Ipv6Addr::UNSPECIFIED {
@@ -56,33 +57,33 @@ impl Listener {
         };
         bound.await.map_err(|error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => {
-                format!("cannot listen on {address}: another program does (choose another port with {flag})")
+                format!("cannot listen on {address}: address already in use (choose another port with {flag})")
             }
             io::ErrorKind::PermissionDenied => {
                 format!(
-                    "cannot listen on {address}: not permitted (ports below 1024 need privileges; see {flag})"
+                    "cannot listen on {address}: permission denied (ports below 1024 need privileges; see {flag})"
                 )
             }
             io::ErrorKind::AddrNotAvailable => {
-                format!("cannot listen on {address}: this machine has no such address (see {flag})")
+                format!("cannot listen on {address}: the address is not assigned to this host (see {flag})")
             }
             _ => format!("cannot listen on {address}: {error}"),
         })
     }
 
-    /// The address, with the port that the system chose where none was asked for.
+    /// Returns the bound address, including the assigned port if port 0 was requested.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The next connection.
+    /// Accepts the next connection.
     ///
     /// # Errors
-    /// What the system says: most likely that too many files are open.
+    /// Returns the operating system's error, most likely that too many files are open.
     pub async fn accept(&self) -> io::Result<Connection> {
         loop {
             let (tcp, remote) = self.tcp.accept().await?;
-            // A connection that has ended already is passed over.
+            // Skip a connection that is already closed.
             if let Ok(connection) = Connection::new(tcp, remote) {
                 return Ok(connection);
             }

@@ -1,25 +1,26 @@
-//! What may happen a thousand times a second is told once in a while; a metric counts it all.
+//! Rate-limits log messages for events that can occur 1,000 times per second. Metrics still count every
+//! event.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// The same thing is told no more often.
+/// Length of the window in which a message is logged only once.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
-/// Most different things within that time: clients may cause many.
+/// Maximum number of distinct messages per window, because clients can cause many different errors.
 const MAX_DISTINCT_WARNINGS: usize = 8;
 
-/// What was told lately.
+/// Remembers recently logged messages, to suppress repeats.
 #[derive(Debug, Default)]
 pub struct News(Mutex<Option<(Instant, Vec<String>)>>);
 
 impl News {
-    /// Whether something is to be told now of which there is one kind.
+    /// Returns whether to log now, for a limiter that guards a single message.
     pub fn is_due(&self) -> bool {
         self.is_due_for("")
     }
 
-    /// Whether that is to be told now.
+    /// Returns whether to log the message `what` now, and records it if so.
     pub fn is_due_for(&self, what: &str) -> bool {
         let mut told = self.0.lock();
         let (since, all) = told.get_or_insert_with(|| (Instant::now(), Vec::new()));

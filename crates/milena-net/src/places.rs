@@ -1,5 +1,7 @@
-//! Places for connections whose user is not known yet: so many at a time. One more takes the place of another, the
-//! oldest from the address that has most of them, so that silent connections keep no client out.
+//! Limits the number of unauthenticated connections.
+//!
+//! At the limit, a new connection evicts the oldest connection from the IP address that has the most. Idle
+//! connections therefore cannot lock other clients out.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,7 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Those places.
+/// The set of connections that have not authenticated yet.
 #[derive(Debug, Default)]
 pub struct Places(Arc<Mutex<Taken>>);
 
@@ -21,7 +23,7 @@ struct Taken {
     by_ip: HashMap<IpAddr, usize>,
 }
 
-/// The place of one connection, until it is dropped.
+/// A guard that keeps one connection in the set until it is dropped or evicted.
 #[derive(Debug)]
 pub struct Place {
     places: Arc<Mutex<Taken>>,
@@ -30,9 +32,9 @@ pub struct Place {
 }
 
 impl Places {
-    /// One for another connection from that address, of `most`.
+    /// Adds a connection from `ip`, evicting others as needed to keep the total at or below `most`.
     pub fn enter(&self, most: usize, ip: IpAddr) -> Place {
-        // An IPv4 client is the same one over a socket of IPv6.
+        // Count an IPv4-mapped IPv6 address as the IPv4 address.
         let ip = ip.to_canonical();
         let mut taken = self.0.lock();
         while taken.oldest_first.len() >= most.max(1) && taken.make_room() {}
@@ -43,14 +45,14 @@ impl Places {
         Place { places: self.0.clone(), number, lost }
     }
 
-    /// How many are taken.
+    /// Returns the number of connections in the set.
     pub fn count(&self) -> usize {
         self.0.lock().oldest_first.len()
     }
 }
 
 impl Taken {
-    /// Takes one away; whether there was any.
+    /// Evicts one connection. Returns `false` if there was none.
     fn make_room(&mut self) -> bool {
         let most = self.by_ip.values().max();
         let oldest = self.oldest_first.iter().find(|(_, (ip, _))| self.by_ip.get(ip) == most);
@@ -74,7 +76,7 @@ impl Taken {
 }
 
 impl Place {
-    /// Ends once another connection has this place.
+    /// Completes when this connection has been evicted.
     pub async fn lost(&self) {
         self.lost.notified().await;
     }

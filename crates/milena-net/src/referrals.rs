@@ -1,26 +1,29 @@
-//! How often a consumer was sent to another replica. Some libraries speak a version of Fetch that has this (KIP-392) and do not
-//! follow: they ask the leader again, and would never get a record.
+//! Counts how often a consumer was redirected to a preferred read replica (KIP-392).
+//!
+//! Some client libraries use a Fetch version that supports redirects but ignore them. They keep fetching from
+//! the leader and would never receive a record.
 
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
 
-/// A consumer that follows may come back once, because it does not know that replica's broker yet.
+/// Maximum number of redirects per partition and period. A well-behaved consumer may return once, if it does
+/// not know the replica's broker yet.
 const MAX_REFERRALS: u8 = 2;
-/// After so long a consumer that came back is sent on again.
+/// Time after which the counts are reset and the consumer is redirected again.
 const REFERRAL_PERIOD: Duration = Duration::from_secs(30);
 
-/// Those of one connection.
+/// The redirect counts of one connection.
 #[derive(Debug, Default)]
 pub struct Referrals {
     period_began: Option<Instant>,
-    /// By topic id and partition.
+    /// Number of redirects by topic ID and partition index.
     counts: BTreeMap<(u128, i32), u8>,
 }
 
 impl Referrals {
-    /// Whether the consumer keeps coming back for that partition, and is to be served here.
+    /// Returns whether the consumer ignores redirects for `partition`, so that the leader must serve it.
     pub fn are_ignored(&mut self, partition: (u128, i32), now: Instant) -> bool {
         if self.period_began.is_some_and(|began| now.saturating_duration_since(began) >= REFERRAL_PERIOD) {
             *self = Referrals::default();
@@ -28,7 +31,7 @@ impl Referrals {
         self.counts.get(&partition).is_some_and(|count| *count >= MAX_REFERRALS)
     }
 
-    /// Notes that it is sent on for that partition.
+    /// Records a redirect for `partition`.
     pub fn add(&mut self, partition: (u128, i32), now: Instant) {
         self.period_began.get_or_insert(now);
         let count = self.counts.entry(partition).or_default();

@@ -1,5 +1,5 @@
-//! Writes frames to a socket: memory by vectored writes, ranges of files by sendfile. Where they are encrypted on their way,
-//! both are read into memory instead.
+//! Writes response frames to a socket: in-memory pieces with vectored writes, and file ranges with
+//! `sendfile`. For an encrypted connection, both are copied into a buffer instead.
 
 use std::{io, os::unix::fs::FileExt as _};
 
@@ -8,16 +8,16 @@ use milena_system::{is_in_memory, read_ahead, send_slices};
 use milena_tls::Buffer;
 use tokio::{io::Interest, net::TcpStream, task::block_in_place};
 
-/// Most slices that one vectored write takes.
+/// Maximum number of slices per vectored write.
 const WRITE_SLICES: usize = 64;
 
-/// Most bytes of a file that are sent by one call. Whether they are in the page cache is looked up for each of these.
+/// Maximum number of bytes per `sendfile` call. Page cache residency is checked for each chunk.
 const FILE_CHUNK: usize = 512 * 1024;
 
-/// Writes as much as the socket takes now, and says how much that was.
+/// Writes as much of `frame` as the socket accepts without blocking, and returns the number of bytes written.
 ///
 /// # Errors
-/// `WouldBlock` where it takes nothing, else what the socket or the file says.
+/// Returns `WouldBlock` if the socket accepts nothing, or an error from the socket or the file.
 pub fn write_some(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
     let written = match frame.file() {
         Some(range) => send_file(stream, range)?,
@@ -47,24 +47,24 @@ fn send_file(stream: &TcpStream, range: &FileRange) -> io::Result<usize> {
     let sent = if is_resident(range, len) {
         send()?
     } else {
-        // The disk is slow, and other connections need this thread.
+        // This will wait for the disk, so let the runtime move other connections off this thread.
         block_in_place(|| {
             read_ahead(range.file(), range.position(), len);
             send()
         })?
     };
     match sent {
-        // The file ends before the range does.
+        // The file is now shorter than the range.
         0 => Err(changed()),
         _ if !range.is_current() => Err(changed()),
         sent => Ok(sent),
     }
 }
 
-/// Copies the next bytes of a frame into memory, `most` of them at most.
+/// Copies the next bytes of `frame` into `into`, until it holds at most `most` bytes.
 ///
 /// # Errors
-/// What the file says that comes first.
+/// Fails only if the first piece is a file range that cannot be read.
 pub fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::Result<()> {
     for piece in frame.pieces() {
         let left = most.saturating_sub(into.filled().len());
@@ -74,7 +74,8 @@ pub fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::R
         match piece {
             FramePiece::Memory(bytes) => into.extend(bytes.get(..left).unwrap_or(bytes)),
             FramePiece::File(range) => match read_file(range, into, left) {
-                // Told when it comes first: then it is known which file it is.
+                // Defer the error until this range is the first piece, so that the caller can tell which file
+                // failed.
                 Err(_) if !into.filled().is_empty() => break,
                 Ok(read) if read == range.len() => {}
                 read => return read.map(drop),
@@ -89,7 +90,7 @@ fn read_file(range: &FileRange, into: &mut Buffer, most: usize) -> io::Result<us
     let mut read = || {
         let room = into.room(len).get_mut(..len).unwrap_or_default();
         let read = range.file().read_at(room, range.position())?;
-        // A log that was cut meanwhile may have given anything.
+        // If the log was truncated during the read, the bytes may be garbage.
         if read == 0 || !range.is_current() {
             return Err(changed());
         }
@@ -109,12 +110,13 @@ fn read_file(range: &FileRange, into: &mut Buffer, most: usize) -> io::Result<us
     }
 }
 
-/// The log was truncated after its batches were looked up. The client gets no whole answer, and asks again.
+/// Returns the error for a log that was truncated after its batches were looked up. The client gets an
+/// incomplete response and fetches again.
 fn changed() -> io::Error {
     io::Error::other("the log was truncated while it was being sent")
 }
 
-/// Whether the range seems to be in the page cache, judged by its first and its last byte.
+/// Returns whether the range appears to be in the page cache, judging by its first and last byte.
 fn is_resident(range: &FileRange, len: usize) -> bool {
     let last = u64::try_from(len.saturating_sub(1)).unwrap_or(0);
     [range.position(), range.position().saturating_add(last)]

@@ -1,4 +1,4 @@
-//! What the operating system is told of each connection.
+//! Sets the socket options of a connection.
 
 use std::io;
 
@@ -8,18 +8,22 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tracing::debug;
 
-/// What is sent within the machine meets no congestion. Where the system's choice is one that paces (bbr), each 64 KiB
-/// would wait for a timer of its own; this one sends as fast as the other side reads, and is always there.
+/// Congestion control algorithm for same-host connections, which see no congestion.
+///
+/// A default that paces packets (BBR) would wait for a timer every 64 KiB. Reno sends as fast as the peer
+/// reads and is always available.
 const WITHIN_THE_MACHINE: &str = "reno";
 
-/// What the system takes of a connection's answers at least: with much less it would be woken for every packet.
+/// Minimum limit on a connection's unsent bytes. With a much lower limit, the writer would be woken for every
+/// packet.
 const LEAST_UNSENT: usize = 16 * 1024;
 
-/// Sends at once what is small, and holds no more than the settings allow of one connection of so many that are open. A
-/// size that the system refuses is left as it was: the connection works with any.
+/// Sets `TCP_NODELAY` and the configured buffer sizes. `open` is the number of open connections.
+///
+/// If the kernel rejects a size, the previous size stays, because the connection works with any.
 ///
 /// # Errors
-/// The connection is gone.
+/// Fails if the connection is already closed.
 pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
@@ -32,41 +36,43 @@ pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Re
     ];
     for (setting, result) in sizes.into_iter().flatten() {
         if let Err(error) = result {
-            debug!(setting, %error, "not taken by the system");
+            debug!(setting, %error, "failed to set the socket option; keeping the default");
         }
     }
     if stays_here(stream)?
         && let Err(error) = set_congestion_control(stream, WITHIN_THE_MACHINE)
     {
-        debug!(%error, "the system's own congestion control is used within the machine, too");
+        debug!(%error, "failed to set congestion control for a same-host connection; keeping the default");
     }
     Ok(())
 }
 
-/// A size that the system refuses is left as it was.
+/// Limits the receive buffer to `bytes`. Keeps the previous size if the kernel rejects the new size.
 pub fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
-    // The kernel doubles what it is told.
+    // The kernel doubles the requested size.
     if let Err(error) = SockRef::from(stream).set_recv_buffer_size(bytes / 2) {
-        debug!(%error, "the receive buffer is as large as the system likes");
+        debug!(%error, "failed to limit the receive buffer; keeping the default size");
     }
 }
 
-/// Whether both ends are on this machine.
+/// Returns whether both ends of the connection are on this host.
 fn stays_here(stream: &TcpStream) -> io::Result<bool> {
     let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
     Ok(local == peer || peer.to_canonical().is_loopback())
 }
 
-/// Bytes that the system takes of a connection's answers before it can send them, where `open` connections are open. The
-/// connections that hold most came when few others were there: of N that are stuck, the one that came as number K holds at
-/// most the Kth part of what all may, so that all hold that many times the logarithm of N, and their least parts.
+/// Returns the limit on unsent bytes (`TCP_NOTSENT_LOWAT`) for a new connection when `open` connections are
+/// open.
+///
+/// The Kth connection gets 1/K of the shared budget, but at least `LEAST_UNSENT`. N stalled connections
+/// therefore hold about ln(N) times the budget, plus their minimums.
 fn unsent(config: &BrokerConfig, open: usize) -> Option<u32> {
     let part = config.queued_unsent_bytes.checked_div(open).unwrap_or(usize::MAX).max(LEAST_UNSENT);
     let part = u32::try_from(part).unwrap_or(u32::MAX);
     (config.unsent_bytes > 0).then(|| config.unsent_bytes.min(part))
 }
 
-/// A size that is set; the system is left to choose for -1.
+/// Returns the configured size, or `None` for -1, which keeps the operating system's default.
 fn size(bytes: i32) -> Option<usize> {
     usize::try_from(bytes).ok()
 }
@@ -114,7 +120,7 @@ mod tests {
             ("milena.socket.unsent.bytes", "5000"),
         ];
         prepare(&stream, &config(&set), 1).unwrap();
-        // The kernel doubles what it is told, for its own bookkeeping.
+        // The kernel doubles the requested size for its own bookkeeping.
         assert_eq!(
             (socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap()),
             (80_000, 100_000)

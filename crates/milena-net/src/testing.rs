@@ -1,5 +1,5 @@
-//! Connections for tests.
-#![allow(clippy::unwrap_used, reason = "a test ends where something is missing")]
+//! Connection pairs for tests.
+#![allow(clippy::unwrap_used, reason = "test helpers panic on failure")]
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use tokio::net::TcpStream;
 
 use crate::{Connection, Listener};
 
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Timeout for events that must happen. It is long enough for a slow machine, and only a failing test reaches
+/// it.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Both ends of a connection, for tests: the one that was accepted comes second.
+/// Returns both ends of a loopback connection: the client, then the server.
 pub async fn pair() -> (Connection, Connection) {
     let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap();
     let tcp = TcpStream::connect(listener.address()).await.unwrap();
@@ -20,7 +21,7 @@ pub async fn pair() -> (Connection, Connection) {
     (one, other)
 }
 
-/// The same, encrypted.
+/// Like [`pair`], but with TLS.
 #[cfg(test)]
 pub async fn encrypted_pair() -> (Connection, Connection) {
     let (one, other) = pair().await;

@@ -1,6 +1,7 @@
-//! What encrypts a connection. It lies between the connection's methods and its socket: what arrives is read in large pieces
-//! and decrypted where it lies, what is sent is encrypted into memory that each thread uses again. A connection on which
-//! nothing moves holds no buffer.
+//! The TLS layer between a connection and its socket.
+//!
+//! Incoming data is read in large chunks and decrypted in place. Outgoing data is encrypted into a
+//! thread-local buffer. An idle connection holds no buffer.
 
 use std::{cell::RefCell, io, mem::take};
 
@@ -15,13 +16,14 @@ use tokio::net::TcpStream;
 
 use super::send;
 
-/// Most bytes that one system call reads.
+/// Maximum number of bytes per read system call.
 const MOST_READ: usize = 256 * 1024;
-/// Most bytes that are encrypted before they are sent: what a slow client has not taken of them stays in memory.
+/// Maximum number of bytes to encrypt per write. Whatever a slow client has not read of them stays in memory.
 const MOST_SENT: usize = 4 * RECORD;
 
 thread_local! {
-    /// Used within one call, and by whichever connection is at work.
+    /// Scratch buffers that all connections on this thread share. Their contents are valid only within one
+    /// call.
     static BUFFERS: RefCell<Buffers> = RefCell::default();
 }
 
@@ -32,7 +34,7 @@ struct Buffers {
     encrypted: Buffer,
 }
 
-/// The encryption of one connection.
+/// The TLS state of one connection.
 #[derive(Debug)]
 pub struct Tls(Mutex<Stream>);
 
@@ -40,15 +42,15 @@ pub struct Tls(Mutex<Stream>);
 struct Stream {
     session: Session,
     state: State,
-    /// The first bytes of a record that has not arrived whole.
+    /// The start of a record that has not arrived completely.
     partial: Vec<u8>,
-    /// Decrypted, where the reader had no room for it.
+    /// Decrypted bytes that did not fit into the reader's buffer.
     plain: BytesMut,
-    /// Encrypted, and not taken by the system yet.
+    /// Encrypted bytes that the socket has not accepted yet.
     unsent: BytesMut,
-    /// So many bytes of clear text are said to be written once nothing is unsent.
+    /// Number of plaintext bytes to report as written once `unsent` is empty.
     promised: usize,
-    /// Why nothing more can be read.
+    /// The reason why nothing more can be read.
     end: Option<End>,
 }
 
@@ -72,9 +74,9 @@ impl Tls {
         }))
     }
 
-    /// Speaks with the other side until both may send.
+    /// Runs the handshake to completion.
     pub async fn shake_hands(&self, tcp: &TcpStream) -> io::Result<()> {
-        // A client speaks first.
+        // Generate the ClientHello, if this is the client side.
         self.0.lock().work(&mut Buffer::default(), &mut Buffer::default(), 0, &mut |_| {});
         loop {
             self.flush(tcp).await?;
@@ -88,13 +90,13 @@ impl Tls {
         }
     }
 
-    /// The certificates that the other side has shown.
+    /// Returns the certificates that the peer presented.
     pub fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
         self.0.lock().session.peer_certificates().to_vec()
     }
 
-    /// Ends the session, while the connection goes on in plain text: both sides say goodbye, and read no byte that comes
-    /// behind the other's.
+    /// Ends the session so that the connection can continue in plaintext. Both sides send `close_notify`, and
+    /// neither reads past the other's.
     pub async fn leave(&self, tcp: &TcpStream) -> io::Result<()> {
         self.0.lock().say_goodbye()?;
         loop {
@@ -102,7 +104,7 @@ impl Tls {
             let missing = {
                 let stream = self.0.lock();
                 if !stream.plain.is_empty() {
-                    let message = "the other side goes on in TLS, where plain text was agreed on";
+                    let message = "the peer sent TLS data after agreeing to switch to plaintext";
                     return Err(io::Error::new(io::ErrorKind::InvalidData, message));
                 }
                 match &stream.end {
@@ -116,12 +118,12 @@ impl Tls {
         }
     }
 
-    /// Reads some bytes, `most` of them at most, and works on them.
+    /// Reads and processes at most `most` bytes.
     async fn receive(&self, tcp: &TcpStream, most: usize) -> io::Result<()> {
         loop {
             tcp.readable().await?;
             let mut stream = self.0.lock();
-            // What comes behind the handshake waits for its reader.
+            // Application data that follows the handshake is buffered for the reader.
             match stream.receive(most, &mut |room| tcp.try_read(room), 0, &mut |_| {}) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 received => return received.map(drop),
@@ -139,34 +141,35 @@ impl Tls {
         }
     }
 
-    /// Whether a reader finds something without the socket: clear text, or the end.
+    /// Returns whether a read would complete without the socket, because plaintext is buffered or the stream
+    /// has ended.
     pub fn has_news(&self) -> bool {
         let stream = self.0.lock();
         !stream.plain.is_empty() || stream.end.is_some()
     }
 
-    /// Bytes that have arrived and that a reader gets at once.
+    /// Returns the number of buffered plaintext bytes.
     pub fn unread(&self) -> usize {
         self.0.lock().plain.len()
     }
 
-    /// Bytes that have left the socket and belong to clear text that is still to come.
+    /// Returns the number of bytes received so far of an incomplete record.
     pub fn partial(&self) -> usize {
         self.0.lock().partial.len()
     }
 
-    /// Encrypted bytes that wait for the system to take them.
+    /// Returns the number of encrypted bytes that the socket has not accepted yet.
     pub fn unsent(&self) -> usize {
         self.0.lock().unsent.len()
     }
 
-    /// Whether nothing more can be read.
+    /// Returns whether the incoming stream has ended.
     pub fn is_closed(&self) -> bool {
         self.0.lock().end.is_some()
     }
 
-    /// Reads what `from` gives of the socket, and hands up to `room` bytes of clear text to `put`: how many, or 0 where the
-    /// other side has closed. [`Tls::answer`] has to follow.
+    /// Reads ciphertext with `from`, and passes up to `room` bytes of plaintext to `put`. Returns the number
+    /// of bytes passed, or 0 if the peer has closed the connection. Call [`Tls::answer`] afterward.
     pub fn read(
         &self,
         from: &mut dyn FnMut(&mut [u8]) -> io::Result<usize>,
@@ -198,14 +201,16 @@ impl Tls {
         }
     }
 
-    /// Sends what the session itself has to say to what was read: new keys, or what was wrong. What the system does not take
-    /// now goes with the next bytes.
+    /// Sends the TLS messages that a read has triggered, such as key updates or alerts. Anything that the
+    /// socket does not accept now is sent with the next write.
     pub fn answer(&self, tcp: &TcpStream) {
         let _ = self.0.lock().flush(tcp);
     }
 
-    /// Writes some of these bytes. They count as written once the system has taken all that they were encrypted to: until
-    /// then the caller is told to wait, and comes back with the same ones.
+    /// Encrypts and writes a prefix of `bytes`.
+    ///
+    /// The bytes count as written only when the socket has accepted all their ciphertext. Until then this
+    /// returns `WouldBlock`, and the caller must retry with the same bytes.
     pub fn write(&self, tcp: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().write(tcp, |stream, buffers| {
             let bytes = bytes.get(..MOST_SENT).unwrap_or(bytes);
@@ -213,7 +218,7 @@ impl Tls {
         })
     }
 
-    /// The same for bytes in several places.
+    /// Like [`Tls::write`], for several slices.
     pub fn write_vectored(&self, tcp: &TcpStream, slices: &[io::IoSlice<'_>]) -> io::Result<usize> {
         self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
@@ -225,7 +230,7 @@ impl Tls {
         })
     }
 
-    /// The same for what is next of a frame.
+    /// Like [`Tls::write`], for the next bytes of a frame.
     pub fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
         let written = self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
@@ -236,7 +241,7 @@ impl Tls {
         Ok(written)
     }
 
-    /// Tells the other side that nothing more comes, as far as the system takes that at once.
+    /// Sends `close_notify`, if the socket accepts it without blocking.
     pub fn say_goodbye(&self, tcp: &TcpStream) {
         let mut stream = self.0.lock();
         if stream.say_goodbye().is_ok() {
@@ -246,8 +251,8 @@ impl Tls {
 }
 
 impl Stream {
-    /// Reads once, and works on what has arrived: up to `room` bytes of clear text go to `put`, the others are kept. How many
-    /// went there.
+    /// Reads once and processes the data. Passes up to `room` bytes of plaintext to `put`, buffers the rest,
+    /// and returns the number of bytes passed.
     fn receive(
         &mut self,
         most: usize,
@@ -322,7 +327,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Encrypts something by `encrypt` and sends it, or what is left of the last bytes.
+    /// Sends the remaining ciphertext of the previous call if there is any. Otherwise calls `encrypt` and
+    /// sends its output.
     fn write(
         &mut self,
         tcp: &TcpStream,
@@ -359,13 +365,14 @@ impl Stream {
     }
 }
 
-/// Whether a record of TLS begins so. The first bytes of a request are its length, which is never that large.
+/// Returns whether `bytes` look like the start of a TLS record. A Kafka request starts with its length, which
+/// is never that large.
 pub fn is_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [20..=23, 3, ..] | [20..=23])
 }
 
 impl End {
-    /// What a reader is told.
+    /// Returns the result to report to a reader.
     fn result(&self) -> io::Result<usize> {
         match self {
             End::Closed => Ok(0),
@@ -378,7 +385,7 @@ impl End {
         match self {
             End::Closed => io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                "the other side closed the connection during the TLS handshake",
+                "the peer closed the connection during the TLS handshake",
             ),
             End::Broken(error) => broken(error),
             End::PlainText => plain_text(),
@@ -387,7 +394,8 @@ impl End {
 }
 
 fn plain_text() -> io::Error {
-    let message = "the other side speaks plain text, and TLS is spoken here (security.protocol has to be SSL or SASL_SSL)";
+    let message =
+        "the peer sent plaintext, but this port expects TLS (set security.protocol to SSL or SASL_SSL)";
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
@@ -398,11 +406,13 @@ fn broken(error: rustls::Error) -> io::Error {
             | AlertDescription::CertificateUnknown
             | AlertDescription::BadCertificate,
         ) => {
-            "; it does not trust the certificate that it was shown: it needs the authority's (ssl.truststore.location, ssl.ca.location)"
+            "; the peer does not trust the certificate: add the CA certificate to its truststore (ssl.truststore.location, ssl.ca.location)"
         }
-        rustls::Error::NoCertificatesPresented => "; clients need a certificate here (ssl.keystore.location)",
+        rustls::Error::NoCertificatesPresented => {
+            "; this listener requires a client certificate (ssl.keystore.location)"
+        }
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "; the certificate that it shows is of no authority that is trusted here"
+            "; the peer's certificate is not signed by a trusted CA"
         }
         _ => "",
     };

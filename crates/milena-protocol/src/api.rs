@@ -1,4 +1,4 @@
-//! The APIs that can be decoded and answered, their versions and their header versions.
+//! The supported APIs, with their version ranges and header versions.
 
 use kafka_protocol::protocol::buf::ByteBufMut;
 use kafka_protocol::protocol::{Message, Request, VersionRange};
@@ -6,35 +6,36 @@ use kafka_protocol::protocol::{Message, Request, VersionRange};
 use crate::legacy::{Reader, WireError, Writer};
 use crate::messages::*;
 
-/// A request that [`crate::decode_request`] can decode, in the versions of its schema and, where
-/// older clients need them, in those before.
+/// A request that [`crate::decode_request`] can decode: in the versions of its schema, and in the older and
+/// newer versions that this crate adds.
 pub trait ApiRequest: Request {
-    /// The oldest version, `VERSIONS.min` where there is no legacy codec.
+    /// Oldest supported version. Equals `VERSIONS.min` if there is no legacy codec.
     const FIRST_VERSION: i16 = Self::VERSIONS.min;
 
-    /// So many versions follow those of the schema. They have the last one's form, or a codec here.
+    /// Number of supported versions after the schema's last version. They either have the same format as that
+    /// version or a codec in this crate.
     const LATER_VERSIONS: i16 = 0;
 
-    /// Decodes a version from `FIRST_VERSION` to below `VERSIONS.min`.
+    /// Decodes a request with a version in `FIRST_VERSION..VERSIONS.min`.
     ///
     /// # Errors
-    /// [`WireError`].
+    /// Fails if the body is malformed or the version has no codec.
     fn decode_legacy(_api_version: i16, _body: &mut Reader) -> Result<Self, WireError> {
         Err(WireError::NoSuchVersion)
     }
 
-    /// Decodes a version after those of the schema.
+    /// Decodes a request with a version newer than the schema's last version.
     ///
     /// # Errors
-    /// [`WireError`].
+    /// Fails if the body is malformed.
     fn decode_later(_api_version: i16, body: &mut Reader) -> Result<Self, WireError> {
         body.schema(last_version::<Self>())
     }
 
-    /// Encodes a response's body of a version after those of its schema.
+    /// Encodes a response body with a version newer than the schema's last version.
     ///
     /// # Errors
-    /// [`WireError`].
+    /// Fails if the response cannot be represented in that version.
     fn encode_later(
         _api_version: i16,
         response: &Self::Response,
@@ -43,10 +44,10 @@ pub trait ApiRequest: Request {
         out.schema(response, <Self::Response as Message>::VERSIONS.max)
     }
 
-    /// Encodes a response's body of a version from `FIRST_VERSION` to below `VERSIONS.min`.
+    /// Encodes a response body with a version in `FIRST_VERSION..VERSIONS.min`.
     ///
     /// # Errors
-    /// [`WireError`].
+    /// Fails if the response cannot be represented in that version, or the version has no codec.
     fn encode_legacy(
         _api_version: i16,
         _response: &Self::Response,
@@ -56,10 +57,9 @@ pub trait ApiRequest: Request {
     }
 }
 
-/// The versions of an API that can be decoded and answered, legacy ones included; `None` for an
-/// API that has no codec here.
+/// Returns the supported versions of an API, including legacy versions, or `None` if the API has no codec.
 ///
-/// What a broker offers in its ApiVersions response may be less.
+/// A broker may advertise a smaller range in its ApiVersions response.
 pub const fn supported_versions(api_key: i16) -> Option<VersionRange> {
     let mut rows = ROWS;
     while let [(key, range), rest @ ..] = rows {
@@ -71,12 +71,12 @@ pub const fn supported_versions(api_key: i16) -> Option<VersionRange> {
     None
 }
 
-/// How many APIs have a codec here.
+/// Number of APIs that have a codec.
 pub const API_COUNT: usize = ROWS.len();
 
-/// The version of the header that precedes a request: 0 has no client id, 2 has tagged fields.
+/// Returns the request header version. Version 0 has no client ID, and version 2 has tagged fields.
 ///
-/// For an API key that we do not know it is 1.
+/// Returns 1 for an unknown API key.
 pub fn request_header_version(api_key: i16, api_version: i16) -> i16 {
     match ApiKey::try_from(api_key) {
         Ok(known) => known.request_header_version(api_version),
@@ -85,10 +85,10 @@ pub fn request_header_version(api_key: i16, api_version: i16) -> i16 {
     }
 }
 
-/// The version of the header that precedes a response: 1 has tagged fields.
+/// Returns the response header version. Version 1 has tagged fields.
 ///
-/// It is 0 for every version of ApiVersions, for a client that asks does not know yet which
-/// versions the broker has (KIP-511).
+/// ApiVersions always uses version 0, because the client does not yet know which versions the broker supports
+/// (KIP-511).
 pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     match ApiKey::try_from(api_key) {
         Ok(known) => known.response_header_version(api_version),
@@ -97,9 +97,11 @@ pub fn response_header_version(api_key: i16, api_version: i16) -> i16 {
     }
 }
 
-/// The list of APIs: shapes, codecs and fuzz targets are made from it, and the broker does not compile without a handler for
-/// each. It gives a macro every request with its shape. Those marked `own` have versions beyond their schema's
-/// and implement [`ApiRequest`] themselves: older ones in `legacy`, newer ones in `later`.
+/// Invokes the macro `$visit` with every supported request and its shape.
+///
+/// Shapes, codecs and fuzz targets are generated from this list, and the broker does not compile unless it
+/// has a handler for each entry. Requests marked `own` support versions outside their schema and implement
+/// [`ApiRequest`] by hand: older versions in `legacy`, newer versions in `newer_versions`.
 macro_rules! for_each_request {
     ($visit:ident) => {
         $visit! {
@@ -187,12 +189,13 @@ macro_rules! api_requests {
 }
 for_each_request!(api_requests);
 
-/// The crate's `ApiKey::valid_versions` names versions that its structs cannot encode; these can.
+/// Returns the API key and version range of `R`. Does not use `ApiKey::valid_versions`, which includes
+/// versions that the `kafka-protocol` structs cannot encode.
 const fn row<R: ApiRequest>() -> (i16, VersionRange) {
     (R::KEY, VersionRange { min: R::FIRST_VERSION, max: last_version::<R>() + R::LATER_VERSIONS })
 }
 
-/// The newest version of the schema that both request and response have.
+/// Returns the newest version that both the request schema and the response schema have.
 pub(crate) const fn last_version<R: ApiRequest>() -> i16 {
     let (request, response) = (R::VERSIONS.max, <R::Response as Message>::VERSIONS.max);
     if request < response { request } else { response }

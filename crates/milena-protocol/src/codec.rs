@@ -1,4 +1,4 @@
-//! From the bytes of a request to its struct, and from a response to the bytes of its frame.
+//! Decodes request bodies and encodes response frames.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::buf::ByteBufMut;
@@ -10,44 +10,44 @@ use crate::gather::{FrameWriter, ResponseFrame};
 use crate::legacy::{Reader, Writer};
 use crate::shape;
 
-/// Why a request's body cannot be taken.
+/// An error from decoding a request body.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// Neither the schema nor a legacy codec has this version.
-    #[error("API key {api_key} has no version {api_version} here")]
+    /// Neither the schema nor a codec in this crate supports the version.
+    #[error("unsupported version {api_version} of API key {api_key}")]
     UnsupportedVersion {
         /// The API key.
         api_key: i16,
-        /// The version that was asked for.
+        /// The requested version.
         api_version: i16,
     },
-    /// The bytes are no request of this API and version.
-    #[error("malformed request of API key {api_key} version {api_version}: {reason}")]
+    /// The body is not a valid request of this API and version.
+    #[error("malformed request with API key {api_key} version {api_version}: {reason}")]
     Malformed {
         /// The API key.
         api_key: i16,
         /// The version of the request.
         api_version: i16,
-        /// Which field, and what is wrong with it.
+        /// The invalid field and what is wrong with it.
         reason: String,
     },
 }
 
-/// Why a response cannot be sent; always a fault of ours.
+/// An error from encoding a response. It always indicates a bug in the broker.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EncodeError {
-    /// The response does not fit the schema of the version: a field that this version lacks is set,
-    /// a null where there may be none, a string that is too long.
-    #[error("cannot encode the response of API key {api_key} version {api_version}: {reason}")]
+    /// The response does not match the schema of its version. For example, it sets a field that the version
+    /// lacks, has a null in a non-nullable field, or has a string that is too long.
+    #[error("cannot encode the response for API key {api_key} version {api_version}: {reason}")]
     Unencodable {
         /// The API key.
         api_key: i16,
         /// The version of the response.
         api_version: i16,
-        /// Which rule is broken.
+        /// The schema violation.
         reason: String,
     },
-    /// A frame's length is four bytes, signed.
+    /// The response is too large for the frame's length prefix, which is an `i32`.
     #[error("a response of {length} bytes does not fit into a frame")]
     TooLarge {
         /// The response's length in bytes.
@@ -55,22 +55,24 @@ pub enum EncodeError {
     },
 }
 
-/// Decodes the body of a request (what [`crate::RequestHead::parse`] left).
+/// Decodes a request body, which is what remains of the frame after [`crate::RequestHead::parse`].
 ///
-/// Strings and records share the memory of the whole frame: a handler that keeps one beyond the
-/// request copies it.
+/// Strings and records in the result keep the whole frame allocated. A handler must copy any that it keeps
+/// after the request.
 ///
 /// # Errors
-/// [`DecodeError::UnsupportedVersion`] and [`DecodeError::Malformed`].
+/// Fails if the version is unsupported or the body is malformed.
 pub fn decode_request<R: ApiRequest>(api_version: i16, body: &mut Bytes) -> Result<R, DecodeError> {
     decode_request_within(api_version, body, |_| Ok(()))
 }
 
-/// Decodes a request like [`decode_request`] if `reserve` grants the memory. It is called before anything is allocated, with
-/// the estimated bytes for the decoded request and for one response entry per array element.
+/// Decodes a request like [`decode_request`], but first calls `reserve` with the estimated memory in bytes.
+///
+/// The estimate covers the decoded request and one response entry per array element. Nothing is allocated
+/// before `reserve` succeeds.
 ///
 /// # Errors
-/// Those of [`decode_request`] and of `reserve`.
+/// Fails like [`decode_request`], or with the error from `reserve`.
 pub fn decode_request_within<R: ApiRequest, E: From<DecodeError>>(
     api_version: i16,
     body: &mut Bytes,
@@ -96,10 +98,10 @@ fn decode_checked<R: ApiRequest>(api_version: i16, body: &mut Bytes) -> Result<R
         .map_err(|error| malformed(R::KEY, api_version, &error))
 }
 
-/// Encodes a response's header and body, without the frame's length.
+/// Encodes a response header and body, without the length prefix.
 ///
 /// # Errors
-/// [`EncodeError::Unencodable`].
+/// Returns [`EncodeError::Unencodable`] if the response cannot be represented in that version.
 pub fn encode_response<R: ApiRequest>(
     api_version: i16,
     correlation_id: i32,
@@ -122,10 +124,10 @@ pub fn encode_response<R: ApiRequest>(
     response.encode(buffer, api_version).map_err(|error| unencodable::<R>(api_version, &error))
 }
 
-/// Encodes a response as a frame, length first.
+/// Encodes a response as a frame, including the length prefix.
 ///
 /// # Errors
-/// [`EncodeError`].
+/// Fails if the response cannot be represented in that version or is too large.
 pub fn response_frame<R: ApiRequest>(
     api_version: i16,
     correlation_id: i32,

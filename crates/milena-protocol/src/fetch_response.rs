@@ -1,7 +1,8 @@
-//! The answer to Fetch, in all versions, with records that may lie in files.
+//! Encodes Fetch responses of all versions, with records that may be in files.
 //!
-//! The `kafka-protocol` crate holds records in memory, always. Here they are pieces of the frame: memory is referred
-//! to, and ranges of files are left to the code that writes the frame. Nothing is reserved for a partition but its bytes.
+//! The `kafka-protocol` crate always holds records in memory. Here they become pieces of the frame: in-memory
+//! records are referenced, and file ranges are left to the code that writes the frame to the socket. Encoding
+//! a partition allocates nothing but its encoded bytes.
 
 use bytes::{BufMut, Bytes};
 use uuid::Uuid;
@@ -18,21 +19,21 @@ const TRANSACTIONS: i16 = 4;
 const LOG_START: i16 = 5;
 /// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
-/// First version with a preferred replica (KIP-392).
+/// First version with a preferred read replica (KIP-392).
 const PREFERRED_REPLICA: i16 = 11;
 /// First version with compact types and tagged fields (KIP-482).
 const FLEXIBLE: i16 = 12;
-/// First version with topic ids instead of names (KIP-516).
+/// First version with topic IDs instead of names (KIP-516).
 const TOPIC_IDS: i16 = 13;
-/// First version with endpoints of leaders (KIP-951).
+/// First version with leader endpoints (KIP-951).
 const NODE_ENDPOINTS: i16 = 16;
 
-/// Whole record batches, or nothing.
+/// Zero or more complete record batches.
 #[derive(Debug, Clone)]
 pub enum Records {
-    /// In memory.
+    /// Batches in memory.
     Memory(Bytes),
-    /// In a file.
+    /// Batches in a file.
     File(FileRange),
 }
 
@@ -40,7 +41,7 @@ impl Records {
     /// No records.
     pub const NONE: Records = Records::Memory(Bytes::new());
 
-    /// Their size in bytes.
+    /// Returns the size in bytes.
     pub fn len(&self) -> usize {
         match self {
             Records::Memory(bytes) => bytes.len(),
@@ -48,42 +49,42 @@ impl Records {
         }
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// An answer.
+/// The contents of a Fetch response.
 #[derive(Debug, Clone, Default)]
 pub struct FetchAnswer {
-    /// Error of the whole request, or 0.
+    /// Top-level error code, or 0.
     pub error_code: i16,
-    /// Fetch session, or 0.
+    /// Fetch session ID, or 0.
     pub session_id: i32,
-    /// By topic.
+    /// Results by topic.
     pub topics: Vec<FetchedTopic>,
-    /// Leaders that partitions name.
+    /// Endpoints of the leaders that the partitions refer to.
     pub endpoints: Vec<LeaderEndpoint>,
 }
 
-/// A topic in an answer.
+/// One topic in a Fetch response.
 #[derive(Debug, Clone)]
 pub struct FetchedTopic {
-    /// Its name; not sent from version 13 on.
+    /// Topic name. Sent before version 13.
     pub name: std::sync::Arc<str>,
-    /// Its id; sent from version 13 on.
+    /// Topic ID. Sent since version 13.
     pub id: Uuid,
-    /// Its partitions.
+    /// Results by partition.
     pub partitions: Vec<FetchedPartition>,
 }
 
-/// A partition in an answer.
+/// One partition in a Fetch response.
 #[derive(Debug, Clone)]
 pub struct FetchedPartition {
-    /// Its number.
+    /// Partition index.
     pub index: i32,
-    /// Error, or 0.
+    /// Error code, or 0.
     pub error_code: i16,
     /// High watermark, or -1.
     pub high_watermark: i64,
@@ -91,23 +92,23 @@ pub struct FetchedPartition {
     pub last_stable_offset: i64,
     /// Log start offset, or -1.
     pub log_start_offset: i64,
-    /// Where the fetcher's log parts from this one: epoch and its end offset (KIP-595).
+    /// Epoch and end offset at which the fetcher's log diverges from this log (KIP-595).
     pub diverging: Option<(i32, i64)>,
-    /// Leader to go to, and its epoch (KIP-951).
+    /// ID and epoch of the current leader, to redirect the client (KIP-951).
     pub leader: Option<(i32, i32)>,
     /// Replica to read from instead, or -1 (KIP-392).
     pub preferred_read_replica: i32,
-    /// Aborted transactions in the records, as (producer id, first offset).
+    /// Aborted transactions in `records`, as (producer ID, first offset).
     pub aborted: Vec<(i64, i64)>,
-    /// The records.
+    /// The fetched records.
     pub records: Records,
 }
 
 impl FetchAnswer {
-    /// The frame of the answer in that version.
+    /// Encodes the response in the given version.
     ///
     /// # Errors
-    /// [`EncodeError`] where something is longer than its length can say.
+    /// Fails if a value is too long for its length field.
     pub fn into_frame(self, version: i16, correlation_id: i32) -> Result<ResponseFrame, EncodeError> {
         let form = Form { flexible: version >= FLEXIBLE };
         let mut out = Encoder { version, form, frame: FrameWriter::default() };
@@ -197,7 +198,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Tagged fields: number of fields, then tag, size and content of each by rising tag.
+    /// Writes a partition's tagged fields: their count, then the tag, size and value of each in ascending tag
+    /// order.
     fn partition_tags(&mut self, diverging: Option<(i32, i64)>, leader: Option<(i32, i32)>) {
         let tail = self.frame.tail();
         varint(tail, usize::from(diverging.is_some()) + usize::from(leader.is_some()));

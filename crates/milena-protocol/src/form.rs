@@ -1,44 +1,45 @@
-//! Lengths, texts and tagged fields of an answer, as its version writes them.
+//! Version-dependent encoding of lengths, strings and tagged fields in responses.
 
 use bytes::{BufMut, BytesMut};
 
 use crate::codec::EncodeError;
 
-/// How a version writes what has no fixed size.
+/// The encoding of variable-length fields in an API version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Form {
-    /// Compact lengths and tagged fields (KIP-482).
+    /// Whether the version uses compact lengths and tagged fields (KIP-482).
     pub flexible: bool,
 }
 
-/// Where a leader listens.
+/// The address of a partition leader.
 #[derive(Debug, Clone)]
 pub struct LeaderEndpoint {
-    /// Broker id.
+    /// Broker ID.
     pub node_id: i32,
-    /// Host name or address.
+    /// Host name or IP address.
     pub host: String,
-    /// Port.
+    /// TCP port.
     pub port: i32,
-    /// Its rack.
+    /// The broker's rack, if it has one.
     pub rack: Option<String>,
 }
 
 impl Form {
-    /// The number of an array's elements.
+    /// Writes the element count of an array.
     pub fn array(self, out: &mut impl BufMut, count: usize) {
         if self.flexible {
             varint(out, count + 1);
         } else {
-            // A frame holds at most 2 GiB, and an element has several bytes.
+            // The count always fits, because a frame holds at most 2 GiB and each element takes several
+            // bytes.
             out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
         }
     }
 
-    /// A text, or what a client sent as one.
+    /// Writes a string. `text` need not be UTF-8, because responses echo what the client sent.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`] beyond 32 KiB.
+    /// Returns [`EncodeError::TooLarge`] for 32 KiB or more.
     pub fn string(self, out: &mut impl BufMut, text: &[u8]) -> Result<(), EncodeError> {
         let length = text.len();
         match i16::try_from(length) {
@@ -50,10 +51,10 @@ impl Form {
         Ok(())
     }
 
-    /// A text that may be null.
+    /// Writes a nullable string.
     ///
     /// # Errors
-    /// As [`Form::string`].
+    /// Fails like [`Form::string`].
     pub fn nullable_string(self, out: &mut impl BufMut, text: Option<&str>) -> Result<(), EncodeError> {
         match text {
             Some(text) => self.string(out, text.as_bytes())?,
@@ -63,7 +64,7 @@ impl Form {
         Ok(())
     }
 
-    /// The end of a structure without tagged fields.
+    /// Ends a structure with an empty set of tagged fields, if the version has tagged fields.
     pub fn no_tags(self, out: &mut impl BufMut) {
         if self.flexible {
             out.put_u8(0);
@@ -71,7 +72,7 @@ impl Form {
     }
 }
 
-/// Seven bits a byte, the lowest first; the eighth says that more follow.
+/// Writes an unsigned varint.
 pub(crate) fn varint(out: &mut impl BufMut, value: usize) {
     let mut left = value;
     loop {
@@ -85,10 +86,11 @@ pub(crate) fn varint(out: &mut impl BufMut, value: usize) {
     }
 }
 
-/// The tagged fields of a whole answer: where the leaders listen that its partitions name (KIP-951).
+/// Writes the top-level tagged fields of a response, which hold the endpoints of the leaders that its
+/// partitions refer to (KIP-951).
 ///
 /// # Errors
-/// [`EncodeError::TooLarge`] for a host or rack beyond 32 KiB.
+/// Returns [`EncodeError::TooLarge`] for a host or rack of 32 KiB or more.
 pub(crate) fn leader_endpoints(
     out: &mut impl BufMut,
     endpoints: &[LeaderEndpoint],
@@ -98,7 +100,7 @@ pub(crate) fn leader_endpoints(
         form.no_tags(out);
         return Ok(());
     }
-    // The field's size comes before it.
+    // Encode into a separate buffer, because the field's size precedes its value.
     let mut field = BytesMut::new();
     form.array(&mut field, endpoints.len());
     for endpoint in endpoints {
@@ -114,7 +116,7 @@ pub(crate) fn leader_endpoints(
     Ok(())
 }
 
-/// The tagged field of a partition that names the leader to go to, and its epoch.
+/// Writes the tagged field with the ID and epoch of a partition's current leader.
 pub(crate) fn current_leader(out: &mut impl BufMut, tag: u8, (id, epoch): (i32, i32)) {
     out.put_slice(&[tag, 9]);
     out.put_i32(id);

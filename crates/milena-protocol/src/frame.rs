@@ -1,59 +1,58 @@
-//! Frames: every request and response is preceded by its length, four bytes big-endian.
+//! Framing: every request and response is prefixed with its length as a big-endian `i32`.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
-/// Length of the length that starts a frame.
+/// Size of a frame's length prefix, in bytes.
 pub const LENGTH_BYTES: usize = 4;
 
-/// Why a byte stream cannot be cut into frames; the connection is of no further use.
+/// An error from splitting a byte stream into frames. The connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// The announced length is above the limit.
-    #[error("a request of {length} bytes was announced, the limit is {limit} bytes")]
+    /// The declared length exceeds the limit.
+    #[error("request size of {length} bytes exceeds the limit of {limit} bytes")]
     TooLarge {
-        /// The announced length in bytes.
+        /// The declared length in bytes.
         length: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// The announced length is below zero.
-    #[error("a request of {length} bytes was announced, a length cannot be negative (limit {limit} bytes)")]
+    /// The declared length is negative.
+    #[error("invalid request size {length}: must be between 0 and {limit} bytes")]
     Negative {
-        /// The announced length in bytes.
+        /// The declared length in bytes.
         length: i32,
         /// The limit in bytes.
         limit: usize,
     },
-    /// The first bytes are those of a text protocol.
+    /// The stream starts with an HTTP method.
     #[error(
-        "this looks like an HTTP request; the port speaks the Kafka protocol (read as a length: {length} bytes, the limit is {limit} bytes)"
+        "received what looks like an HTTP request, but this port expects the Kafka protocol (request size {length}, limit {limit} bytes)"
     )]
     Http {
-        /// The first four bytes, read as a length.
+        /// The first 4 bytes, interpreted as a length.
         length: i32,
         /// The limit in bytes.
         limit: usize,
     },
-    /// The first bytes are those of a TLS handshake.
+    /// The stream starts with a TLS handshake record.
     #[error(
-        "this looks like a TLS hello; the port speaks Kafka in plain text (read as a length: {length} bytes, the limit is {limit} bytes)"
+        "received what looks like a TLS hello, but this port expects plaintext; check the client's security.protocol (request size {length}, limit {limit} bytes)"
     )]
     Tls {
-        /// The first four bytes, read as a length.
+        /// The first 4 bytes, interpreted as a length.
         length: i32,
         /// The limit in bytes.
         limit: usize,
     },
 }
 
-/// Takes the next whole frame, without its length, out of `buffer`.
+/// Removes the next complete frame from `buffer` and returns it without its length prefix.
 ///
-/// `None` means that more bytes are needed. Nothing is reserved or copied: the frame shares the
-/// memory of `buffer`.
+/// Returns `None` if more bytes are needed. The frame shares the memory of `buffer`, so nothing is copied.
 ///
 /// # Errors
-/// [`FrameError`] where the announced length is negative or above `max_frame`.
+/// Fails if the declared length is negative or exceeds `max_frame`.
 pub fn split_frame(buffer: &mut BytesMut, max_frame: usize) -> Result<Option<Bytes>, FrameError> {
     let Some(length) = announced_length(buffer, max_frame)? else {
         return Ok(None);
@@ -76,7 +75,7 @@ fn announced_length(buffer: &[u8], limit: usize) -> Result<Option<usize>, FrameE
     }
 }
 
-/// The first four bytes of what else people point at a Kafka port.
+/// The first 4 bytes of HTTP requests, which are often sent to a Kafka port by mistake.
 const HTTP_STARTS: [&[u8; LENGTH_BYTES]; 10] =
     [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"PRI "];
 

@@ -1,4 +1,4 @@
-//! Every request by its number, for the fuzz targets of `tests/fuzz`.
+//! Decodes requests by API key, for the fuzz targets in `tests/fuzz`.
 
 use bytes::Bytes;
 
@@ -6,13 +6,13 @@ use crate::api::{ApiRequest, for_each_request, last_version};
 use crate::messages::*;
 use crate::{DecodeError, decode_request};
 
-/// Decodes the body of a request of any API, and writes it again where the schema has the version; `None` for an API
-/// that has no codec here.
+/// Decodes a request body of any API, and re-encodes it if the schema has that version. Returns `None` if the
+/// API has no codec.
 pub fn decode(api_key: i16, api_version: i16, body: Bytes) -> Option<Result<(), DecodeError>> {
     ROWS.iter().find(|row| row.key == api_key).map(|row| (row.decode)(api_version, body))
 }
 
-/// An example of each version of each request, with its API key and version: all fields at their defaults.
+/// Returns a default-valued request for each API and version, as (API key, version, body).
 pub fn examples() -> impl Iterator<Item = (i16, i16, Vec<u8>)> {
     ROWS.iter().flat_map(|row| {
         (0..=row.last).filter_map(|version| Some((row.key, version, (row.example)(version)?)))
@@ -33,7 +33,7 @@ const fn row<R: ApiRequest + Default>() -> Row {
 fn decode_as<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<(), DecodeError> {
     let request: R = decode_request(version, &mut body)?;
     if version >= R::VERSIONS.min {
-        // It may have fields that the version lacks in writing; that is an error and nothing worse.
+        // Encoding may fail if a field is set that this version lacks. It only must not panic.
         let _ = request.encode(&mut Vec::new(), version);
     }
     Ok(())

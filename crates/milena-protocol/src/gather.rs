@@ -1,4 +1,5 @@
-//! Response frames in pieces: what is encoded lies in memory of its own, records stay where they are.
+//! Response frames for scatter-gather I/O. Encoded fields go into a new buffer, while records are referenced
+//! in their existing buffer or file.
 
 mod frame;
 mod range;
@@ -13,21 +14,21 @@ pub use range::FileRange;
 use crate::codec::EncodeError;
 use crate::frame::LENGTH_BYTES;
 
-/// Below this many bytes a copy is cheaper than one more entry in a vectored write.
+/// Size in bytes below which copying is cheaper than an additional entry in a vectored write.
 pub const SHARE_THRESHOLD: usize = 2048;
 
-/// Enough for most responses that carry no records.
+/// Initial buffer size in bytes. Enough for most responses without records.
 const FIRST_CAPACITY: usize = 512;
 
-/// Collects the pieces of a frame.
+/// Builds a [`ResponseFrame`] from pieces.
 ///
-/// It starts with room for the frame's length, which [`FrameWriter::into_frame`] fills in.
+/// The frame starts with a placeholder for the length prefix, which [`FrameWriter::into_frame`] fills in.
 #[derive(Debug)]
 pub struct FrameWriter {
     pieces: VecDeque<FramePiece>,
-    /// Bytes of the head and the pieces.
+    /// Total size of `head` and `pieces`, in bytes.
     sealed: usize,
-    /// The first bytes of the frame, until they are sealed.
+    /// The first piece, which stays mutable until the length prefix is filled in.
     head: Option<BytesMut>,
     tail: BytesMut,
 }
@@ -41,12 +42,13 @@ impl Default for FrameWriter {
 }
 
 impl FrameWriter {
-    /// Where the next bytes are encoded.
+    /// Returns the buffer to encode the next fields into.
     pub fn tail(&mut self) -> &mut BytesMut {
         &mut self.tail
     }
 
-    /// Adds bytes that are in memory: referred to, unless they are few.
+    /// Appends in-memory bytes. They are copied if shorter than [`SHARE_THRESHOLD`], and referenced
+    /// otherwise.
     pub fn put_memory(&mut self, bytes: Bytes) {
         if bytes.len() < SHARE_THRESHOLD {
             self.tail.extend_from_slice(&bytes);
@@ -57,17 +59,17 @@ impl FrameWriter {
         self.pieces.push_back(FramePiece::Memory(bytes));
     }
 
-    /// Adds bytes that are in a file.
+    /// Appends a file range.
     pub fn put_file(&mut self, range: FileRange) {
         self.seal_tail();
         self.sealed += range.len();
         self.pieces.push_back(FramePiece::File(range));
     }
 
-    /// The frame: its length, then what was put.
+    /// Fills in the length prefix and returns the frame.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`] where the length does not fit into a frame.
+    /// Returns [`EncodeError::TooLarge`] if the length does not fit in an `i32`.
     pub fn into_frame(mut self) -> Result<ResponseFrame, EncodeError> {
         let length = (self.sealed + self.tail.len()).saturating_sub(LENGTH_BYTES);
         let announced = i32::try_from(length).map_err(|_| EncodeError::TooLarge { length })?;
@@ -84,7 +86,7 @@ impl FrameWriter {
         if self.tail.is_empty() {
             return;
         }
-        // What is left of the reservation stays with `tail`.
+        // `tail` keeps the unused capacity.
         let bytes = self.tail.split();
         self.sealed += bytes.len();
         match self.head {

@@ -1,4 +1,5 @@
-//! The request header, read so that even a request of an unknown API or version can be answered.
+//! Parses request headers. Parsing succeeds for unknown APIs and versions too, so that the broker can
+//! respond.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -7,39 +8,40 @@ use thiserror::Error;
 
 use crate::api::request_header_version;
 
-/// What precedes every request (`RequestHeader.json`): versions 0 to 2, tagged fields skipped.
+/// A request header of version 0 to 2 (`RequestHeader.json`), without its tagged fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHead {
-    /// The API key, which need not be one that we know.
+    /// The API key, which may be unknown.
     pub api_key: i16,
-    /// The version of the API, which need not be one that we know.
+    /// The API version, which may be unsupported.
     pub api_version: i16,
-    /// The number that the response repeats.
+    /// The correlation ID to echo in the response.
     pub correlation_id: i32,
-    /// What the client calls itself; `None` also where the version's header has no such field.
+    /// The client ID. `None` if it is null or the header version has no such field.
     pub client_id: Option<StrBytes>,
 }
 
-/// Why a frame has no readable header; without one it cannot be answered.
+/// An error from parsing a request header. Without a header, no response can be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum HeadError {
     /// The frame ends within the header.
-    #[error("the request ends within its header, at {0}")]
+    #[error("request header is truncated at {0}")]
     Short(&'static str),
-    /// The client id's length is below -1.
-    #[error("the request header's client id has length {0}")]
+    /// The length of the client ID is less than -1.
+    #[error("request header has an invalid client ID length of {0}")]
     ClientIdLength(i16),
-    /// A variable-length number of more than five bytes.
-    #[error("the request header has a number of more than five bytes at {0}")]
+    /// A varint is longer than 5 bytes.
+    #[error("request header has a varint longer than 5 bytes in {0}")]
     Varint(&'static str),
 }
 
 impl RequestHead {
-    /// Reads the header and leaves the request's body in `frame`.
+    /// Parses the header and leaves the request body in `frame`.
+    ///
+    /// An unknown API key is assumed to use header version 1, which all APIs but one started with.
     ///
     /// # Errors
-    /// [`HeadError`] where the header is cut off or malformed. The header of an API key that we do
-    /// not know is taken to have version 1, which all but one API had at first.
+    /// Fails if the header is truncated or malformed.
     pub fn parse(frame: &mut Bytes) -> Result<Self, HeadError> {
         let short = HeadError::Short;
         let api_key = frame.try_get_i16().map_err(|_| short("the API key"))?;
@@ -62,17 +64,17 @@ fn client_id(frame: &mut Bytes) -> Result<Option<StrBytes>, HeadError> {
     }
     let length = usize::try_from(length).map_err(|_| HeadError::ClientIdLength(length))?;
     let text = take_bytes(frame, length).ok_or(short)?;
-    // It only names the client in logs and quotas: bytes that are no UTF-8 are no reason to refuse.
+    // Accept invalid UTF-8, because the client ID is only used for logs and quotas.
     let text = StrBytes::from_utf8(text.clone())
         .unwrap_or_else(|_| StrBytes::from_string(String::from_utf8_lossy(&text).into_owned()));
     Ok(Some(text))
 }
 
-/// Passes over the tagged fields that end a structure of which none is known (KIP-482).
+/// Skips the tagged fields at the end of a structure that has no known tags (KIP-482).
 pub(crate) fn skip_tagged_fields(frame: &mut Bytes) -> Result<(), HeadError> {
     const AT: &str = "the tagged fields";
     let count = varint(frame, AT)?;
-    // Each takes at least two bytes, so that the loop is bounded by the frame, not by the count.
+    // Each field takes at least 2 bytes, so the frame size bounds this loop even if the count is huge.
     for _ in 0..count {
         varint(frame, AT)?;
         let size = varint(frame, AT)?;
@@ -82,7 +84,7 @@ pub(crate) fn skip_tagged_fields(frame: &mut Bytes) -> Result<(), HeadError> {
     Ok(())
 }
 
-/// An unsigned variable-length number of 32 bits.
+/// Reads an unsigned 32-bit varint. `at` names the field in errors.
 pub(crate) fn varint(frame: &mut Bytes, at: &'static str) -> Result<u32, HeadError> {
     let mut rest = frame.chunk();
     let value = varint::read_u32(&mut rest);

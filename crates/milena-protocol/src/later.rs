@@ -1,4 +1,5 @@
-//! Versions that the schemas do not have yet, beside those that look as the last one does.
+//! Codecs for API versions that are newer than the `kafka-protocol` schemas and differ from the last version
+//! there.
 
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::ByteBufMut;
@@ -15,7 +16,7 @@ use crate::messages::{
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
 
-/// The response of version 5 is that of version 4.
+/// The version 5 response has the same format as version 4.
 impl ApiRequest for ApiVersionsRequest {
     const LATER_VERSIONS: i16 = 1;
 
@@ -27,7 +28,7 @@ impl ApiRequest for ApiVersionsRequest {
 impl ApiRequest for InitProducerIdRequest {
     const LATER_VERSIONS: i16 = 1;
 
-    /// Version 6 can ask for transactions that are committed in two phases (KIP-939).
+    /// Version 6 can request two-phase commit (KIP-939).
     fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
         body.flexible(version, |input| {
             Ok(Self::default()
@@ -44,7 +45,8 @@ impl ApiRequest for InitProducerIdRequest {
 impl ApiRequest for WriteTxnMarkersRequest {
     const LATER_VERSIONS: i16 = 1;
 
-    /// Version 2 says which protocol the transaction had (KIP-1228). Kafka's coordinators alone set that; it is dropped.
+    /// Version 2 adds the transaction version (KIP-1228). Only Apache Kafka's coordinators set it, so it is
+    /// ignored.
     fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
         let topic = |input: &mut Input| {
             Ok(WritableTxnMarkerTopic::default()
@@ -70,7 +72,8 @@ impl ApiRequest for WriteTxnMarkersRequest {
 impl ApiRequest for DeleteGroupsRequest {
     const LATER_VERSIONS: i16 = 1;
 
-    /// Version 3 has room for a message. Kafka has one where a plug-in fails, and there are none here.
+    /// Version 3 adds an error message. It is always null, because Kafka sets it only when a plugin fails and
+    /// Milena has no plugins.
     fn encode_later(
         _version: i16,
         response: &DeleteGroupsResponse,
@@ -87,7 +90,7 @@ impl ApiRequest for DeleteGroupsRequest {
     }
 }
 
-/// Version 10 names topics by their ids (KIP-848).
+/// Decodes OffsetCommit version 10, which identifies topics by ID (KIP-848).
 pub(crate) fn offset_commit(input: &mut Input) -> Result<OffsetCommitRequest, WireError> {
     let partition = |input: &mut Input| {
         Ok(OffsetCommitRequestPartition::default()
@@ -109,7 +112,7 @@ pub(crate) fn offset_commit(input: &mut Input) -> Result<OffsetCommitRequest, Wi
         .with_topics(input.structures(topic)?.unwrap_or_default()))
 }
 
-/// Version 10 names topics by their ids (KIP-848).
+/// Decodes OffsetFetch version 10, which identifies topics by ID (KIP-848).
 pub(crate) fn offset_fetch(input: &mut Input) -> Result<OffsetFetchRequest, WireError> {
     let topic = |input: &mut Input| {
         Ok(OffsetFetchRequestTopics::default()
@@ -128,7 +131,8 @@ pub(crate) fn offset_fetch(input: &mut Input) -> Result<OffsetFetchRequest, Wire
         .with_require_stable(input.value()?))
 }
 
-/// Version 5 says whether a directory is closed to new replicas (KIP-1066), which none is here.
+/// Encodes DescribeLogDirs version 5, which reports whether a directory is cordoned (KIP-1066). Milena never
+/// cordons a directory.
 pub(crate) fn describe_log_dirs(response: &DescribeLogDirsResponse, output: &mut Output) {
     output.value(&response.throttle_time_ms);
     output.value(&response.error_code);
@@ -162,7 +166,7 @@ mod tests {
         let mut body = vec![4, b'o', b'n', b'e', 0, 0, 0, 9];
         body.extend_from_slice(&7_i64.to_be_bytes());
         body.extend_from_slice(&[0, 5, 1, 0]);
-        // A tagged field of later clients.
+        // An unknown tagged field, as a newer client might send.
         body.extend_from_slice(&[1, 3, 2, 0, 0]);
         let decode =
             |body: &[u8]| decode_request::<InitProducerIdRequest>(6, &mut Bytes::copy_from_slice(body));
@@ -176,7 +180,7 @@ mod tests {
             .with_enable_2_pc(true);
         assert_eq!(decode(&body), Ok(expected));
         body.truncate(body.len() - 6);
-        assert!(decode(&body).is_err(), "the second field is missing");
+        assert!(decode(&body).is_err(), "keepPreparedTxn is missing");
         let nameless = [&[0], &[0; 14][..], &[0, 1, 0]].concat();
         let decoded = decode(&nameless).unwrap();
         assert!(decoded.transactional_id.is_none() && decoded.keep_prepared_txn && !decoded.enable_2_pc);

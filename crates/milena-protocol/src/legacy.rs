@@ -1,9 +1,10 @@
-//! Versions that the schemas no longer have, for clients of before Kafka 2.1 (KIP-896 lists them).
+//! Codecs for the API versions that KIP-896 removed from Kafka's schemas. Clients older than Kafka 2.1 need
+//! them.
 //!
-//! Requests become the schema crate's structs and responses are written from them, so that a
-//! handler sees one type for all versions. Two things have no place there and are dropped:
-//! - OffsetCommit 1 gives each partition a commit timestamp; the time of arrival takes its place.
-//! - OffsetCommit and OffsetFetch 0 kept offsets in ZooKeeper; they are treated as version 1.
+//! Requests are decoded into the `kafka-protocol` structs and responses are encoded from them, so a handler
+//! sees one type for all versions. Two features have no equivalent in those structs:
+//! - OffsetCommit v1 has a commit timestamp per partition. The arrival time is used instead.
+//! - OffsetCommit v0 and OffsetFetch v0 stored offsets in ZooKeeper. They are treated as v1.
 
 mod acls;
 mod configs;
@@ -21,12 +22,12 @@ pub use wire::{Reader, WireError, Writer};
 use kafka_protocol::protocol::Request;
 use kafka_protocol::protocol::buf::ByteBufMut;
 
-/// Decodes a version that is, byte for byte, the oldest one of the schema.
+/// Decodes a version whose format is identical to the schema's oldest version.
 fn decode_as_oldest<R: Request>(body: &mut Reader) -> Result<R, WireError> {
     body.schema(R::VERSIONS.min)
 }
 
-/// Encodes a version that is, byte for byte, the oldest one of the schema.
+/// Encodes a version whose format is identical to the schema's oldest version.
 fn encode_as_oldest<R: Request>(
     response: &R::Response,
     out: &mut Writer<impl ByteBufMut>,

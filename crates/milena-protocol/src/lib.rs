@@ -1,10 +1,17 @@
-//! The Kafka wire protocol: frames, versions old and new. No I/O.
+//! The Kafka wire protocol: framing and codecs for old and current API versions. This crate does no I/O.
 //!
-//! The way of a request: [`frame::split_frame`] cuts it out of the stream,
-//! [`RequestHead::parse`] says which API and version it is, and
-//! [`decode_request`] makes the `kafka-protocol` crate's struct of it, whatever
-//! the version. The way back is [`response_frame`]. Produce and the answer to Fetch, which carry records, have codecs of
-//! their own: [`ProduceRequest`], [`ProduceAnswer`] and [`FetchAnswer`].
+//! A request is handled in four steps:
+//!
+//! 1. [`frame::split_frame`] splits it off the byte stream.
+//! 2. [`RequestHead::parse`] reads its API key and version.
+//! 3. [`decode_request`] decodes the body into one struct per API, whatever the version.
+//! 4. [`response_frame`] encodes the response as a [`ResponseFrame`].
+//!
+//! Produce requests, Produce responses and Fetch responses are on the data path and have dedicated codecs
+//! that do not copy large record batches: [`ProduceRequest`], [`ProduceAnswer`] and [`FetchAnswer`].
+//!
+//! Every length and count in a request is checked against the available bytes before anything is allocated,
+//! so decoding takes memory proportional to the size of the request.
 
 mod api;
 mod codec;

@@ -1,8 +1,8 @@
-//! Requests and responses: those of the `kafka-protocol` crate, and under the same names those that it lacks or has in
-//! older versions only.
+//! Request and response types. Re-exports those of the `kafka-protocol` crate, and defines the messages that
+//! it lacks or has only in older versions.
 //!
-//! Ours have public fields and Kafka's defaults, and no `with_` functions: write `Name { field, ..Default::default() }`.
-//! Unknown tagged fields are passed over.
+//! The types defined here have public fields and Kafka's defaults, but no `with_` methods: write `Name {
+//! field, ..Default::default() }`. Unknown tagged fields are skipped.
 
 mod extended;
 mod notation;
@@ -67,7 +67,8 @@ use crate::codec::EncodeError;
 use crate::gather::ResponseFrame;
 use crate::shape::Shape;
 
-/// Gives a structure what the crate's messages have, so that clients and the broker treat all alike.
+/// Implements the `kafka-protocol` message traits for a struct, so that clients and the broker can treat all
+/// messages alike.
 macro_rules! message {
     ($name:ty, $min:literal, $max:literal, flexible $flexible:literal, header $header:literal) => {
         impl Message for $name {
@@ -111,7 +112,7 @@ macro_rules! message {
     };
 }
 
-/// `as theirs` marks a response that is the crate's.
+/// Applies `message!` to a response, unless it is marked `as theirs` because `kafka-protocol` defines it.
 macro_rules! response {
     (theirs; $($arguments:tt)*) => {};
     (; $($arguments:tt)*) => { message!($($arguments)*); };
@@ -133,7 +134,8 @@ macro_rules! apis {
             }
         )*
 
-        /// Whether the messages of an API are defined here. Those that the crate does not know are flexible in all versions.
+        /// Returns whether this module defines the messages of the API. Every API that `kafka-protocol` does
+        /// not know is flexible in all versions.
         pub(crate) fn is_defined_here(api_key: i16) -> bool {
             [$($key),*].contains(&api_key)
         }
@@ -161,15 +163,16 @@ apis! {
 }
 
 fn check_version(known: VersionRange, version: i16) -> anyhow::Result<()> {
-    anyhow::ensure!((known.min..=known.max).contains(&version), "there is no version {version}");
+    anyhow::ensure!((known.min..=known.max).contains(&version), "unsupported version {version}");
     Ok(())
 }
 
 impl ShareFetchResponse {
-    /// The frame of the answer in that version. Records stay where they are, in memory or in files.
+    /// Encodes the response in the given version. Records in files and large buffers are referenced, not
+    /// copied.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`].
+    /// Returns [`EncodeError::TooLarge`] if a value is too long for its length field.
     pub fn into_frame(self, version: i16, correlation_id: i32) -> Result<ResponseFrame, EncodeError> {
         let mut output = Output::for_response(version, correlation_id);
         self.write(&mut output);

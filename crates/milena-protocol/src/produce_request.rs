@@ -1,4 +1,4 @@
-//! The Produce request, in all versions, read where it lies: nothing is reserved for it, and records are not copied.
+//! Decodes Produce requests of all versions in place, without allocating or copying records.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
@@ -8,51 +8,51 @@ use crate::codec::{DecodeError, malformed};
 use crate::head::{skip_tagged_fields, varint};
 use crate::shape;
 
-/// First version with a transactional id (KIP-98).
+/// First version with a transactional ID (KIP-98).
 const TRANSACTIONS: i16 = 3;
 /// First version with compact types and tagged fields (KIP-482).
 const FLEXIBLE: i16 = 9;
-/// First version with topic ids instead of names (KIP-516).
+/// First version with topic IDs instead of names (KIP-516).
 const TOPIC_IDS: i16 = 13;
 
-/// A request, without its topics: those are read from [`ProduceRequest::topics`].
+/// A Produce request. Its topics are decoded lazily by [`ProduceRequest::topics`].
 #[derive(Clone, Debug)]
 pub struct ProduceRequest {
-    /// Whose transaction the records are part of; empty for none.
+    /// The transactional ID, or empty if the producer is not transactional.
     pub transactional_id: Bytes,
-    /// The replicas that have to have the records before they are acknowledged: 0 none, 1 the leader, -1 all in sync.
+    /// Required acknowledgments: 0 for none, 1 for the leader, -1 for all in-sync replicas.
     pub acks: i16,
-    /// How long the client waits for that, in milliseconds.
+    /// Maximum time to wait for the acknowledgments, in milliseconds.
     pub timeout_ms: i32,
     /// Number of topics.
     pub topic_count: usize,
-    /// Estimated memory for the outcomes of its partitions and for the response, in bytes.
+    /// Estimated memory for the per-partition results and the response, in bytes.
     pub memory_bytes: usize,
     version: i16,
     topics: Bytes,
 }
 
-/// A topic of a request. So many partitions are read before the next one.
+/// One topic in a Produce request. Its partitions are read with [`ProducedTopics::partition`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedTopic {
-    /// Its name as the client sent it, UTF-8 or not; empty from version 13 on.
+    /// Topic name as the client sent it, which may be invalid UTF-8. Empty since version 13.
     pub name: Bytes,
-    /// Its id; nil before version 13.
+    /// Topic ID. Nil before version 13.
     pub id: Uuid,
-    /// Number of its partitions.
+    /// Number of partitions that follow.
     pub partition_count: usize,
 }
 
-/// A partition of a request.
+/// One partition in a Produce request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedPartition {
-    /// Its number.
+    /// Partition index.
     pub index: i32,
-    /// What is to be appended; empty where the client sent null.
+    /// The records to append. Empty if the client sent null.
     pub records: Bytes,
 }
 
-/// The topics of a request, one partition after the other.
+/// A cursor over the topics and partitions of a Produce request.
 #[derive(Debug)]
 pub struct ProducedTopics {
     version: i16,
@@ -62,10 +62,11 @@ pub struct ProducedTopics {
 }
 
 impl ProduceRequest {
-    /// Reads the body of a request (what [`crate::RequestHead::parse`] left).
+    /// Decodes a request body, which is what remains of the frame after [`crate::RequestHead::parse`].
     ///
     /// # Errors
-    /// [`DecodeError`] where any part of it is malformed: reading the topics meets no error.
+    /// Fails if the version is unsupported or any part of the body is malformed. Reading the topics afterward
+    /// cannot fail.
     pub fn read(version: i16, body: Bytes) -> Result<ProduceRequest, DecodeError> {
         const KEY: i16 = ApiKey::Produce as i16;
         if !(0..=TOPIC_IDS).contains(&version) {
@@ -89,7 +90,7 @@ impl ProduceRequest {
         })
     }
 
-    /// Its topics, from the first one on.
+    /// Returns a cursor positioned before the first topic.
     pub fn topics(&self) -> ProducedTopics {
         ProducedTopics {
             version: self.version,
@@ -101,7 +102,7 @@ impl ProduceRequest {
 }
 
 impl ProducedTopics {
-    /// The next topic; what was not read of the one before is passed over.
+    /// Returns the next topic, skipping any unread partitions of the current topic.
     pub fn topic(&mut self) -> Option<ProducedTopic> {
         while self.partition().is_some() {}
         self.topics = self.topics.checked_sub(1)?;
@@ -120,7 +121,7 @@ impl ProducedTopics {
         Some(ProducedTopic { name, id, partition_count })
     }
 
-    /// The next partition of the topic that was read last.
+    /// Returns the next partition of the current topic.
     pub fn partition(&mut self) -> Option<ProducedPartition> {
         self.partitions = self.partitions.checked_sub(1)?;
         let mut fields = self.fields();
@@ -129,7 +130,7 @@ impl ProducedTopics {
         let records = fields.take_bytes(length);
         fields.skip_tags();
         if self.partitions == 0 {
-            // Those of the topic.
+            // The topic's tagged fields follow its last partition.
             fields.skip_tags();
         }
         self.rest = fields.rest;
@@ -141,14 +142,14 @@ impl ProducedTopics {
     }
 }
 
-/// Fields of a body whose shape was checked: all that is announced is there.
+/// Reads fields from a body that passed the shape check, so every declared length is available.
 struct Fields {
     version: i16,
     rest: Bytes,
 }
 
 impl Fields {
-    /// A length in bytes or elements; 0 for null.
+    /// Reads a length in bytes or elements. Returns 0 for null.
     fn length(&mut self) -> usize {
         if self.version >= FLEXIBLE {
             return self.compact_length();
@@ -176,7 +177,7 @@ impl Fields {
 
     fn skip_tags(&mut self) {
         if self.version >= FLEXIBLE {
-            // No tagged field of a Produce request is known.
+            // Produce requests have no known tagged fields.
             let _ = skip_tagged_fields(&mut self.rest);
         }
     }

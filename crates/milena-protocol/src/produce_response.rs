@@ -1,4 +1,4 @@
-//! The answer to Produce, in all versions, written field by field into a buffer that may be used again.
+//! Encodes Produce responses of all versions directly into a reusable buffer.
 
 use bytes::BufMut;
 use uuid::Uuid;
@@ -9,52 +9,52 @@ use crate::frame::LENGTH_BYTES;
 
 /// First version with `throttle_time_ms`.
 const THROTTLE: i16 = 1;
-/// First version with the time of the append.
+/// First version with the log append time.
 const APPEND_TIME: i16 = 2;
 /// First version with the log start offset (KIP-107).
 const LOG_START: i16 = 5;
-/// First version that says which records were refused, and why (KIP-467).
+/// First version with per-record errors and an error message (KIP-467).
 const MESSAGES: i16 = 8;
 /// First version with compact types and tagged fields (KIP-482).
 const FLEXIBLE: i16 = 9;
-/// First version that names the leader to go to (KIP-951).
+/// First version with the current leader (KIP-951).
 const LEADERS: i16 = 10;
-/// First version with topic ids instead of names (KIP-516).
+/// First version with topic IDs instead of names (KIP-516).
 const TOPIC_IDS: i16 = 13;
 
-/// What became of a partition's records.
+/// The result for one partition in a Produce response.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionAnswer<'a> {
-    /// Its number.
+    /// Partition index.
     pub index: i32,
-    /// Error, or 0.
+    /// Error code, or 0.
     pub error_code: i16,
     /// Offset of the first record, or -1.
     pub base_offset: i64,
-    /// Time of the append in milliseconds where the topic stamps records, else -1.
+    /// Append time in milliseconds if the topic uses `LogAppendTime`, otherwise -1.
     pub log_append_time_ms: i64,
     /// Log start offset, or -1.
     pub log_start_offset: i64,
-    /// Records that were refused, by their index in the batch, and why.
+    /// Rejected records, as (index in the batch, error message).
     pub refused_records: &'a [(i32, String)],
-    /// What was wrong.
+    /// Error message for the whole batch.
     pub error_message: Option<&'a str>,
-    /// Leader to go to, and its epoch.
+    /// ID and epoch of the current leader, to redirect the client.
     pub leader: Option<(i32, i32)>,
 }
 
-/// A frame that is being written: topics, and behind each its partitions.
+/// Writes a Produce response frame incrementally: each topic, followed by its partitions.
 #[derive(Debug)]
 pub struct ProduceAnswer<'a> {
     version: i16,
     form: Form,
     out: &'a mut Vec<u8>,
-    /// Partitions that are to come before the next topic.
+    /// Number of partitions that remain to be written for the current topic.
     partitions: usize,
 }
 
 impl<'a> ProduceAnswer<'a> {
-    /// Begins a frame with so many topics in `out`, which is emptied first.
+    /// Clears `out` and starts a response with `topics` topics.
     pub fn begin(
         out: &'a mut Vec<u8>,
         version: i16,
@@ -70,10 +70,10 @@ impl<'a> ProduceAnswer<'a> {
         ProduceAnswer { version, form, out, partitions: 0 }
     }
 
-    /// A topic as the client named it; so many partitions follow.
+    /// Starts a topic, identified as in the request. Exactly `partitions` partitions must follow.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`] for a name beyond 32 KiB.
+    /// Returns [`EncodeError::TooLarge`] for a name of 32 KiB or more.
     pub fn topic(&mut self, name: &[u8], id: Uuid, partitions: usize) -> Result<(), EncodeError> {
         if self.version >= TOPIC_IDS {
             self.out.put_slice(id.as_bytes());
@@ -88,10 +88,10 @@ impl<'a> ProduceAnswer<'a> {
         Ok(())
     }
 
-    /// One partition.
+    /// Writes the next partition of the current topic.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`] for a message beyond 32 KiB.
+    /// Returns [`EncodeError::TooLarge`] for an error message of 32 KiB or more.
     pub fn partition(&mut self, partition: &PartitionAnswer<'_>) -> Result<(), EncodeError> {
         self.out.put_i32(partition.index);
         self.out.put_i16(partition.error_code);
@@ -129,10 +129,11 @@ impl<'a> ProduceAnswer<'a> {
         self.form.nullable_string(self.out, partition.error_message)
     }
 
-    /// Ends the frame, with where the leaders listen that partitions named, and how long the client has to wait.
+    /// Writes the throttle time and the endpoints of the leaders that partitions refer to, and fills in the
+    /// length prefix.
     ///
     /// # Errors
-    /// [`EncodeError::TooLarge`] where the length does not fit into a frame.
+    /// Returns [`EncodeError::TooLarge`] if the response does not fit in a frame.
     pub fn end(self, endpoints: &[LeaderEndpoint], throttle_time_ms: i32) -> Result<(), EncodeError> {
         if self.version >= THROTTLE {
             self.out.put_i32(throttle_time_ms);

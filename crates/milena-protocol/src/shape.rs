@@ -1,13 +1,13 @@
-//! The shapes of requests, and the check of a request's bytes against them.
+//! Checks a request against its *shape*, the wire layout of its fields, before it is decoded.
 //!
-//! Why: the schema crate's decoders reserve memory for as many array elements as the wire
-//! announces, before they check whether these can be there, and abort the process on a hostile
-//! number. So every request is walked along its shape first: all lengths fit, nothing is null that
-//! may not be, nothing is left over, and the number of elements is bounded. What passes can be
-//! decoded in memory proportional to its length.
+//! The `kafka-protocol` decoders allocate for as many array elements as a request declares, without checking
+//! that the elements are present, so a hostile count aborts the process. The shape check verifies that every
+//! length fits, that only nullable fields are null, that known tagged fields have no trailing bytes, and that
+//! the number of elements is bounded. A request that passes can be decoded in memory proportional to its
+//! size.
 //!
-//! Nothing shorter does it: the decoders read a count by the same call of the buffer as any other number, so no buffer can check
-//! counts alone, and an allocator that refuses aborts the process, too.
+//! Simpler defenses do not work. A wrapper around the buffer cannot check counts, because the decoders read
+//! them like any other integer. An allocator that rejects the allocation also aborts the process.
 
 mod cluster;
 mod data;
@@ -26,51 +26,51 @@ use crate::messages::*;
 pub(crate) use notation::{Shape, WireType, field};
 use walk::Walk;
 
-/// The most array elements and tagged fields that a request may have, over all arrays together.
+/// Maximum total number of array elements and tagged fields in a request.
 ///
-/// An element takes up to some 200 bytes when decoded but may take one on the wire, so that this
-/// bounds what a request costs beyond its own length. Kafka's largest legitimate requests, commits
-/// and fetches of every partition of a cluster, stay well below.
+/// An element may take 1 byte on the wire but about 200 bytes when decoded, so this bounds the memory that a
+/// request costs beyond its own size. The largest legitimate requests, which commit or fetch every partition
+/// of a cluster, stay well below the limit.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
-/// Why bytes are no request of an API and version.
+/// A mismatch between a request body and the shape of its API and version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("{field}: {problem}")]
 pub struct ShapeError {
-    /// The field, by Kafka's name.
+    /// Kafka's name for the invalid field.
     pub field: &'static str,
-    /// What is wrong with it.
+    /// What is wrong with the field.
     pub problem: Problem,
 }
 
-/// What can be wrong with a field.
+/// The reason why a field is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Problem {
-    /// More is announced than is there.
-    #[error("{wanted} bytes or elements are announced, {left} bytes are left")]
+    /// The declared length exceeds the remaining bytes.
+    #[error("expected {wanted} bytes or elements, but only {left} bytes remain")]
     Short {
-        /// The announced length in bytes, or the announced number of elements.
+        /// The declared length in bytes, or the declared number of elements.
         wanted: usize,
-        /// The bytes that are left.
+        /// Number of remaining bytes.
         left: usize,
     },
-    /// A length below -1.
-    #[error("the length {0} is negative")]
+    /// The length is less than -1.
+    #[error("invalid negative length {0}")]
     Negative(i32),
-    /// Null where the version has no null.
-    #[error("is null, which this version does not allow")]
+    /// The field is null, but is not nullable in this version.
+    #[error("must not be null in this version")]
     Null,
-    /// A structure that may be null is preceded by neither 1 nor -1.
-    #[error("is neither null nor present")]
+    /// The presence byte of a nullable structure is neither 1 nor -1.
+    #[error("presence byte must be 1 or -1")]
     Presence,
-    /// A variable-length number of more than 32 bits.
-    #[error("a variable-length number is longer than 32 bits")]
+    /// A varint has more than 32 bits.
+    #[error("varint is longer than 32 bits")]
     Varint,
-    /// More than [`MAX_ELEMENTS`] array elements and tagged fields in all.
+    /// The request has more than [`MAX_ELEMENTS`] array elements and tagged fields in total.
     #[error("the request has more than {MAX_ELEMENTS} array elements")]
     TooManyElements,
-    /// Bytes after the end.
-    #[error("{0} bytes are left over")]
+    /// A tagged field has bytes after its value.
+    #[error("{0} unexpected trailing bytes")]
     LeftOver(usize),
 }
 
@@ -86,10 +86,10 @@ pub(crate) fn check(api_key: i16, version: i16, body: &[u8]) -> Option<Result<()
     measure(api_key, version, body).map(|measured| measured.map(drop))
 }
 
-/// Checks that `body` is exactly one request of the API and version, as far as lengths go. Returns the estimated
-/// bytes of memory needed to decode it and to respond to each of its elements.
+/// Checks the lengths and counts in `body` against the shape of the API and version. Returns the estimated
+/// memory, in bytes, to decode the request and respond to each of its elements.
 ///
-/// `None` where the API has no shape here.
+/// Returns `None` if the API has no shape.
 pub(crate) fn measure(api_key: i16, version: i16, body: &[u8]) -> Option<Result<usize, ShapeError>> {
     let shape = shape_of(api_key)?;
     Some(Walk::new(shape, version, body).run(shape))
@@ -97,7 +97,7 @@ pub(crate) fn measure(api_key: i16, version: i16, body: &[u8]) -> Option<Result<
 
 macro_rules! shapes {
     ($($request:ident $shape:path $(, $own:ident)?;)*) => {
-        /// The shape of an API's requests.
+        /// Returns the shape of an API's requests.
         fn shape_of(api_key: i16) -> Option<&'static Shape> {
             match api_key {
                 $(<$request as Request>::KEY => Some(&$shape),)*

@@ -1,18 +1,19 @@
-//! The attribute bits of a batch or message, and the vocabulary that they encode.
+//! The attribute bits of a batch or message, and the types that they encode.
 
 use std::fmt;
 
 use crate::RecordsError;
 
-/// The codec bits.
+/// Mask of the compression codec ID.
 pub const COMPRESSION_MASK: i16 = 0x07;
-/// Set: the broker's time of append is every record's timestamp. Clear: the producer's timestamps hold.
+/// Set if the timestamp type is `LogAppendTime`, clear if it is `CreateTime`.
 pub const TIMESTAMP_TYPE_BIT: i16 = 0x08;
-/// Set: the batch is part of a transaction.
+/// Set if the batch is part of a transaction.
 pub const TRANSACTIONAL_BIT: i16 = 0x10;
-/// Set: the batch holds control records (transaction markers), which no consumer sees.
+/// Set if the batch holds control records (transaction markers), which consumers do not see.
 pub const CONTROL_BIT: i16 = 0x20;
-/// Set: the base timestamp is the time after which the cleaner may drop tombstones (KIP-534).
+/// Set if the base timestamp is the delete horizon: the time after which the log cleaner may remove
+/// tombstones (KIP-534).
 pub const DELETE_HORIZON_BIT: i16 = 0x40;
 
 /// A compression codec.
@@ -23,7 +24,7 @@ pub enum Compression {
     None,
     /// gzip (RFC 1952).
     Gzip,
-    /// Snappy, in xerial's framing or raw.
+    /// Snappy, either raw or with xerial framing.
     Snappy,
     /// LZ4 frames.
     Lz4,
@@ -32,10 +33,10 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// All codecs, by id.
+    /// All codecs, in order of ID.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec bits of the attributes.
+    /// Returns the codec ID, as stored in the attributes.
     #[must_use]
     pub const fn id(self) -> u8 {
         match self {
@@ -47,7 +48,7 @@ impl Compression {
         }
     }
 
-    /// The codec with this id, if there is one.
+    /// Returns the codec with this ID, if there is one.
     #[must_use]
     pub const fn from_id(id: u8) -> Option<Self> {
         match id {
@@ -60,7 +61,7 @@ impl Compression {
         }
     }
 
-    /// The name that Kafka's settings use.
+    /// Returns the name used in Kafka's `compression.type` config.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -72,25 +73,25 @@ impl Compression {
         }
     }
 
-    /// The codec that Kafka's settings call so, if there is one.
+    /// Returns the codec with this `compression.type` name, if there is one.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
 }
 
-/// A codec to compress with, and how hard it is to try.
+/// A compression codec and level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Codec {
     /// The codec.
     pub compression: Compression,
-    /// Its level, of those that Kafka has for it (KIP-390): gzip 1 to 9, LZ4 1 to 17, Zstandard -131072 to 22. None: the
-    /// codec's own default. Snappy has none.
+    /// The compression level (KIP-390): 1 to 9 for gzip, 1 to 17 for LZ4, and -131072 to 22 for Zstandard.
+    /// `None` selects the codec's default. Snappy has no levels.
     pub level: Option<i32>,
 }
 
 impl From<Compression> for Codec {
-    /// At its default level.
+    /// Selects the codec's default level.
     fn from(compression: Compression) -> Self {
         Self { compression, level: None }
     }
@@ -102,37 +103,37 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Whose clock the timestamps come from.
+/// The source of record timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer sets the timestamps.
     #[default]
     CreateTime,
-    /// The broker's, at the time of append.
+    /// The broker sets the timestamps when it appends the batch.
     LogAppendTime,
 }
 
-/// The attributes of a batch. Bits above the low byte are unused, and kept.
+/// The attributes of a batch. Bits above the low byte are unused but preserved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Attributes(pub i16);
 
 impl Attributes {
-    /// The codec.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// [`RecordsError::UnknownCompression`] for ids 5 to 7.
+    /// Returns [`RecordsError::UnknownCompression`] for IDs 5 to 7.
     pub fn compression(self) -> Result<Compression, RecordsError> {
         let [_, low] = (self.0 & COMPRESSION_MASK).to_be_bytes();
         Compression::from_id(low).ok_or(RecordsError::UnknownCompression { id: low })
     }
 
-    /// Whether any codec bit is set, known or not.
+    /// Returns whether the codec ID is nonzero, even if the codec is unknown.
     #[must_use]
     pub const fn is_compressed(self) -> bool {
         self.0 & COMPRESSION_MASK != 0
     }
 
-    /// The timestamp type.
+    /// Returns the timestamp type.
     #[must_use]
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & TIMESTAMP_TYPE_BIT == 0 {
@@ -142,31 +143,31 @@ impl Attributes {
         }
     }
 
-    /// Whether the batch is part of a transaction.
+    /// Returns whether the batch is part of a transaction.
     #[must_use]
     pub const fn is_transactional(self) -> bool {
         self.0 & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether the batch holds control records.
+    /// Returns whether the batch holds control records.
     #[must_use]
     pub const fn is_control(self) -> bool {
         self.0 & CONTROL_BIT != 0
     }
 
-    /// Whether the base timestamp is a delete horizon.
+    /// Returns whether the base timestamp is a delete horizon.
     #[must_use]
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & DELETE_HORIZON_BIT != 0
     }
 
-    /// The same with this codec.
+    /// Returns a copy with the given codec.
     #[must_use]
     pub fn with_compression(self, codec: Compression) -> Self {
         Self((self.0 & !COMPRESSION_MASK) | i16::from(codec.id()))
     }
 
-    /// The same with this timestamp type.
+    /// Returns a copy with the given timestamp type.
     #[must_use]
     pub const fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         match timestamp_type {
@@ -175,13 +176,13 @@ impl Attributes {
         }
     }
 
-    /// The same with these bits clear.
+    /// Returns a copy with `bits` cleared.
     #[must_use]
     pub const fn without(self, bits: i16) -> Self {
         Self(self.0 & !bits)
     }
 
-    /// The same with these bits set.
+    /// Returns a copy with `bits` set.
     #[must_use]
     pub const fn with(self, bits: i16) -> Self {
         Self(self.0 | bits)

@@ -1,4 +1,4 @@
-//! The records of a batch, decompressed where they must be.
+//! Reads the records of a batch, decompressing them if needed.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::{
     Batch, BatchBuilder, BatchHeader, Codec, Compression, Record, RecordsError, TimestampType, legacy,
 };
 
-/// The records of one batch: the batch's own bytes, or what they decompress to.
+/// The records of one batch, either borrowed from the batch or decompressed.
 #[derive(Debug, Clone)]
 pub struct BatchRecords<'a> {
     header: BatchHeader,
@@ -22,10 +22,11 @@ pub struct BatchRecords<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The records. An uncompressed batch is read in place, another is decompressed to at most `limit` bytes.
+    /// Returns the records. An uncompressed batch is read in place, and a compressed batch is decompressed to
+    /// at most `limit` bytes.
     ///
     /// # Errors
-    /// An unknown codec, data that it cannot read, or more than `limit` bytes of it.
+    /// Fails if the codec is unknown, the data is corrupt, or it decompresses to more than `limit` bytes.
     pub fn records(&self, limit: usize) -> Result<BatchRecords<'a>, RecordsError> {
         let claim = Claim::open();
         if self.header.is_message() {
@@ -40,20 +41,20 @@ impl<'a> Batch<'a> {
         Ok(BatchRecords { header: self.header, encoded, _claim: claim })
     }
 
-    /// The same records under another codec. Offsets, timestamps and producer fields stay.
+    /// Re-encodes the batch with another codec, preserving offsets, timestamps and producer fields.
     ///
     /// # Errors
-    /// As [`Batch::records`], and [`RecordsError::Compress`].
+    /// Fails like [`Batch::records`], or with [`RecordsError::Compress`].
     pub fn recompressed(&self, codec: impl Into<Codec>, limit: usize) -> Result<Bytes, RecordsError> {
         let records = self.records(limit)?;
         assemble(records.header, codec.into(), &records.encoded)
     }
 
-    /// The same records under a codec, with offsets that count up from the batch's first: some old clients write others, and
-    /// Kafka puts them right.
+    /// Re-encodes the batch with `codec` and assigns consecutive offsets from the base offset. Some old
+    /// clients send other offsets, and Kafka corrects them too.
     ///
     /// # Errors
-    /// As [`Batch::recompressed`].
+    /// Fails like [`Batch::recompressed`].
     pub fn renumbered(&self, codec: impl Into<Codec>, limit: usize) -> Result<Bytes, RecordsError> {
         let mut batch = BatchBuilder::rest_of(&self.header)?.compression(codec);
         let records = self.records(limit)?;
@@ -65,7 +66,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Compresses the encoded records and puts the finished header before them.
+/// Builds a batch from a header and encoded records: compresses the records and fills in the length and CRC.
 pub(crate) fn assemble(mut header: BatchHeader, codec: Codec, encoded: &[u8]) -> Result<Bytes, RecordsError> {
     header.attributes = header.attributes.with_compression(codec.compression);
     let mut bytes = vec![0; HEADER_LEN];
@@ -81,13 +82,13 @@ pub(crate) fn assemble(mut header: BatchHeader, codec: Codec, encoded: &[u8]) ->
 }
 
 impl BatchRecords<'_> {
-    /// The records in the order of their offsets.
+    /// Returns an iterator over the records, in offset order.
     #[must_use]
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter { header: self.header, encoded: Reader::new(&self.encoded), index: 0 }
     }
 
-    /// The records as they are encoded, decompressed.
+    /// Returns the encoded, uncompressed records.
     pub(crate) fn encoded(&self) -> &[u8] {
         &self.encoded
     }
@@ -102,7 +103,7 @@ impl<'r> IntoIterator for &'r BatchRecords<'_> {
     }
 }
 
-/// Yields as many records as the header declares, or an error and then nothing.
+/// An iterator over as many records as the header declares. It ends after the first error.
 #[derive(Debug, Clone)]
 pub struct RecordIter<'r> {
     header: BatchHeader,

@@ -1,17 +1,18 @@
-//! Walking a buffer or file of record batches.
+//! Iterates over the record batches in a buffer or file. An *entry* is a batch or a legacy message.
 
 use crate::header::{CRC_START, LOG_OVERHEAD, MAGIC_V2, MIN_BATCH_LENGTH, PREFIX_LEN};
 use crate::reader::Reader;
 use crate::{BatchHeader, MessageFormat, RecordsError, crc, legacy};
 
-/// The smallest legal length field of a message of magic 0 and 1: CRC, magic, attributes, (timestamp,) two lengths.
+/// Minimum value of the length field for magic 0 and 1. It covers the CRC, magic, attributes, key length and
+/// value length, plus the timestamp for magic 1.
 const MIN_MESSAGE_LENGTH: [i32; 2] = [14, 22];
 
-/// Bytes of the entry that starts with `prefix`, of any magic. [`PREFIX_LEN`] bytes are enough, so that a file can
-/// be walked without its bodies.
+/// Returns the size in bytes of the entry that starts with `prefix`, for any magic. Only [`PREFIX_LEN`] bytes
+/// are needed, so a file can be scanned without reading the records.
 ///
 /// # Errors
-/// [`RecordsError::Incomplete`] for a shorter prefix; a length or magic that no entry has.
+/// Returns [`RecordsError::Incomplete`] if `prefix` is shorter. Also fails if the length or magic is invalid.
 pub fn entry_len(prefix: &[u8]) -> Result<usize, RecordsError> {
     let incomplete = RecordsError::Incomplete { needed: PREFIX_LEN, available: prefix.len() };
     let Some(length) = prefix.get(8..LOG_OVERHEAD).and_then(|field| Reader::new(field).i32().ok()) else {
@@ -19,7 +20,7 @@ pub fn entry_len(prefix: &[u8]) -> Result<usize, RecordsError> {
     };
     let magic = match prefix.get(PREFIX_LEN - 1) {
         Some(byte) => i8::from_be_bytes([*byte]),
-        // The smallest minimum holds for every magic.
+        // This length is too small for every magic, so report it even though the magic is missing.
         None if length < MIN_MESSAGE_LENGTH[0] => 0,
         None => return Err(incomplete),
     };
@@ -35,25 +36,26 @@ pub fn entry_len(prefix: &[u8]) -> Result<usize, RecordsError> {
     }
 }
 
-/// The magic byte of the entry that starts with `prefix`, if it reaches that far.
+/// Returns the magic byte of the entry that starts with `prefix`, or `None` if `prefix` is too short.
 #[must_use]
 pub fn magic_of(prefix: &[u8]) -> Option<i8> {
     prefix.get(PREFIX_LEN - 1).map(|byte| i8::from_be_bytes([*byte]))
 }
 
-/// What an entry of any format begins with, be it one that came after this release.
+/// The leading fields that all entry formats share, including formats newer than this release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Frame {
-    /// Offset of the first record; of the last one before magic 2.
+    /// Offset of the first record, or of the last record for magic 0 and 1.
     pub offset: i64,
-    /// Bytes of the whole entry.
+    /// Size of the whole entry in bytes.
     pub size: usize,
-    /// Its format.
+    /// The format version.
     pub magic: i8,
 }
 
 impl Frame {
-    /// Reads the first [`PREFIX_LEN`] bytes of an entry; none where there are fewer, or the length is negative.
+    /// Parses the first [`PREFIX_LEN`] bytes of an entry. Returns `None` if there are fewer bytes or the
+    /// length is negative.
     #[must_use]
     pub fn parse(prefix: &[u8]) -> Option<Self> {
         let mut fields = Reader::new(prefix);
@@ -62,20 +64,20 @@ impl Frame {
     }
 }
 
-/// One whole batch, or a message of an older format that stands for one ([`BatchHeader::is_message`]).
+/// A complete batch, or a legacy message that is treated as a batch ([`BatchHeader::is_message`]).
 #[derive(Debug, Clone, Copy)]
 pub struct Batch<'a> {
-    /// Its header.
+    /// The parsed header.
     pub header: BatchHeader,
-    /// All its bytes, header included.
+    /// The bytes of the batch, including the header.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Batch<'a> {
-    /// The batch or message at the start of `bytes`. Bytes after it are left out.
+    /// Parses the batch or legacy message at the start of `bytes`, ignoring any bytes after it.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`RecordsError::Incomplete`] if the batch is cut short.
+    /// Fails like [`BatchHeader::parse`], or with [`RecordsError::Incomplete`] if the batch is truncated.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordsError> {
         match BatchHeader::parse(bytes) {
             Ok(header) => Self::with_header(header, bytes),
@@ -86,17 +88,17 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The batch at the start of `bytes`, whose header was read.
+    /// Returns the batch at the start of `bytes`, given its parsed header.
     pub(crate) fn with_header(header: BatchHeader, bytes: &'a [u8]) -> Result<Self, RecordsError> {
         let needed = header.size_in_bytes();
         let bytes = bytes.get(..needed).ok_or(RecordsError::Incomplete { needed, available: bytes.len() })?;
         Ok(Self { header, bytes })
     }
 
-    /// Checks the checksum.
+    /// Verifies the checksum.
     ///
     /// # Errors
-    /// [`RecordsError::CrcMismatch`].
+    /// Returns [`RecordsError::CrcMismatch`] if it is wrong.
     #[inline]
     pub fn verify_crc(&self) -> Result<(), RecordsError> {
         let computed = crc::crc32c(self.bytes.get(CRC_START..).unwrap_or_default());
@@ -110,8 +112,10 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The batches of a buffer, one after the other. It ends after the first error, at which [`Batches::position`]
-/// is the end of the last whole batch. Checksums are left to [`Batch::verify_crc`].
+/// An iterator over the batches in a buffer.
+///
+/// It ends after the first error, and [`Batches::position`] is then the end of the last complete batch. It
+/// does not verify checksums; use [`Batch::verify_crc`] for that.
 #[derive(Debug, Clone)]
 pub struct Batches<'a> {
     bytes: &'a [u8],
@@ -120,13 +124,13 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// The batches of `bytes`.
+    /// Creates an iterator over the batches in `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0, failed: false }
     }
 
-    /// Bytes of the batches that have been yielded.
+    /// Returns the total size of the batches yielded so far, in bytes.
     #[must_use]
     pub const fn position(&self) -> usize {
         self.position

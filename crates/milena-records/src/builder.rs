@@ -1,4 +1,4 @@
-//! Writing a batch of magic 2.
+//! Builds record batches with magic 2.
 
 use bytes::Bytes;
 
@@ -18,14 +18,15 @@ use crate::{
 pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
-    /// Offset of the last record of the batch of which this one holds the rest.
+    /// Last offset of the original batch, if this batch replaces one.
     covers: Option<i64>,
-    /// The records, not compressed.
+    /// The encoded, uncompressed records.
     encoded: Vec<u8>,
 }
 
 impl BatchBuilder {
-    /// A batch whose first record has this offset: uncompressed, CreateTime, of no idempotent producer.
+    /// Starts a batch at `base_offset`. By default it is uncompressed, uses `CreateTime` and has no producer
+    /// ID.
     #[must_use]
     pub fn new(base_offset: i64) -> Self {
         let header = BatchHeader {
@@ -46,11 +47,11 @@ impl BatchBuilder {
         Self { header, codec: Codec::default(), covers: None, encoded: Vec::new() }
     }
 
-    /// For those records that are left of a batch: its offsets, sequences, leader epoch, flags and codec stay those
-    /// of the whole.
+    /// Starts a batch for the records that are retained from the batch `whole`, as in compaction. It keeps
+    /// the original's offset range, sequence numbers, leader epoch, flags and codec.
     ///
     /// # Errors
-    /// [`RecordsError::UnknownCompression`].
+    /// Returns [`RecordsError::UnknownCompression`] if the original's codec is unknown.
     pub fn rest_of(whole: &BatchHeader) -> Result<Self, RecordsError> {
         let mut builder = Self::new(whole.base_offset);
         builder.codec = whole.compression()?.into();
@@ -63,7 +64,7 @@ impl BatchBuilder {
         };
         builder.header = BatchHeader {
             last_offset_delta: empty.last_offset_delta,
-            // Of a message of an older format a batch is left.
+            // The result has magic 2 even if the original is a legacy message.
             magic: empty.magic,
             base_timestamp: if has_base { whole.base_timestamp } else { empty.base_timestamp },
             max_timestamp,
@@ -73,8 +74,9 @@ impl BatchBuilder {
         Ok(builder)
     }
 
-    /// Sets the time from which on compaction may drop the batch's tombstones or transaction marker (KIP-534), in
-    /// milliseconds. Timestamps are then relative to it, so it comes before the first record.
+    /// Sets the time, in milliseconds, after which compaction may remove the batch's tombstones or
+    /// transaction marker (KIP-534). Call this before appending records, because their timestamps are stored
+    /// relative to it.
     #[must_use]
     pub fn delete_horizon(mut self, horizon_ms: i64) -> Self {
         self.header.attributes = self.header.attributes.with(DELETE_HORIZON_BIT);
@@ -89,7 +91,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Names the idempotent producer and the sequence of the first record.
+    /// Sets the producer ID, the producer epoch and the sequence number of the first record.
     #[must_use]
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {
         self.header.producer_id = id;
@@ -105,14 +107,14 @@ impl BatchBuilder {
         self
     }
 
-    /// Marks the batch as one of control records.
+    /// Marks the batch as a control batch.
     #[must_use]
     pub fn control(mut self) -> Self {
         self.header.attributes = self.header.attributes.with(CONTROL_BIT);
         self
     }
 
-    /// Gives all records this time of append, in milliseconds, instead of their own timestamps.
+    /// Sets the timestamp type to `LogAppendTime`, so that every record has the timestamp `now_ms`.
     #[must_use]
     pub fn log_append_time(mut self, now_ms: i64) -> Self {
         self.header.attributes = self.header.attributes.with_timestamp_type(TimestampType::LogAppendTime);
@@ -127,13 +129,13 @@ impl BatchBuilder {
         self
     }
 
-    /// Records so far.
+    /// Returns the number of records appended so far.
     #[must_use]
     pub const fn record_count(&self) -> i32 {
         self.header.record_count
     }
 
-    /// Bytes so far, before compression.
+    /// Returns the current size of the batch in bytes, before compression.
     #[must_use]
     pub const fn uncompressed_len(&self) -> usize {
         HEADER_LEN + self.encoded.len()
@@ -153,12 +155,12 @@ impl BatchBuilder {
         self.append_at(self.header.next_offset(), timestamp, key, value, headers)
     }
 
-    /// Adds a record at `offset`, which must be above that of the record before it. Conversion and compaction leave
-    /// gaps.
+    /// Adds a record at `offset`, which must be greater than the previous record's offset. Gaps are allowed,
+    /// because conversion and compaction produce them.
     ///
     /// # Errors
-    /// [`RecordsError::OffsetOrder`] for an offset that is not, or is too far from the first;
-    /// [`RecordsError::TooLarge`] if a length or the count does not fit the format.
+    /// Returns [`RecordsError::OffsetOrder`] if the offset does not increase or is too far from the base
+    /// offset, and [`RecordsError::TooLarge`] if a length or the count does not fit the format.
     pub fn append_at(
         &mut self,
         offset: i64,
@@ -193,15 +195,17 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// The records as they are encoded, and the header without what depends on their compression.
+    /// Returns the header and the encoded, uncompressed records. The header's codec, length and CRC are not
+    /// filled in.
     pub(crate) fn into_records(self) -> (BatchHeader, Vec<u8>) {
         (self.header, self.encoded)
     }
 
-    /// The finished batch.
+    /// Compresses the records and returns the finished batch.
     ///
     /// # Errors
-    /// [`RecordsError::Empty`] without records; [`RecordsError::Compress`].
+    /// Returns [`RecordsError::Empty`] if there are no records, and [`RecordsError::Compress`] if compression
+    /// fails.
     pub fn build(self) -> Result<Bytes, RecordsError> {
         if self.header.record_count == 0 {
             return Err(RecordsError::Empty);

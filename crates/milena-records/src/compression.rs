@@ -1,4 +1,4 @@
-//! The codecs. Nothing is decompressed beyond a limit that the caller names, whatever the data claims.
+//! Compression codecs. Decompression stops at a limit that the caller sets, whatever size the data declares.
 
 mod gzip;
 mod lz4;
@@ -15,10 +15,11 @@ use crate::{Codec, Compression, RecordsError, memory::Claim};
 pub(crate) use lz4::{Lz4Header, has_linked_blocks};
 pub(crate) use pieces::{Memory, Pieces};
 
-/// All that `input` holds, if it is at most `limit` bytes. The caller keeps a [`Claim`] open for as long as it has them.
+/// Decompresses `input` to at most `limit` bytes. The caller must hold a [`Claim`] for as long as it keeps
+/// the result.
 ///
 /// # Errors
-/// As [`Pieces::advance`].
+/// Fails like [`Pieces::advance`].
 pub(crate) fn decompress(
     codec: Compression,
     input: &[u8],
@@ -38,7 +39,7 @@ pub(crate) fn decompress(
 /// Compresses `input` and appends it to `out`.
 ///
 /// # Errors
-/// [`RecordsError::Compress`].
+/// Returns [`RecordsError::Compress`] if the encoder fails.
 pub(crate) fn compress(
     codec: Codec,
     input: &[u8],

@@ -1,28 +1,28 @@
-//! Checksums: CRC-32C for batches of magic 2, CRC-32 for messages of magic 0 and 1.
+//! Checksums: CRC-32C for batches with magic 2, and CRC-32 for messages with magic 0 and 1.
 
 use crate::{BatchHeader, CRC_START, HEADER_LEN};
 
-/// CRC-32C (Castagnoli) of `bytes`.
+/// Computes the CRC-32C (Castagnoli) of `bytes`.
 ///
-/// The one place that calls this crate, and is compiled once: so alone does the compiler see that no other algorithm is
-/// asked for, and leaves out the tables of them all, 0.7 MB.
+/// This is the only call into `crc_fast`, and it is never inlined. That lets the compiler see that no other
+/// algorithm is used and omit their tables (0.7 MB).
 #[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// CRC-32C of `first` followed by `second`.
+/// Computes the CRC-32C of `first` followed by `second`.
 pub(crate) fn crc32c_of_parts(first: &[u8], second: &[u8]) -> u32 {
-    // The other crate's way to do this brings the tables of all algorithms with it, 0.8 MB.
+    // The incremental API of `crc_fast` would link the tables of all its algorithms (0.8 MB).
     crc32c::crc32c_append(crc32c(first), second)
 }
 
-/// CRC-32 (as in zip) of `bytes`.
+/// Computes the CRC-32 (as in zip) of `bytes`.
 pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes)
 }
 
-/// The checksum of a batch, and what it takes to tell that of its records from it.
+/// The checksum of a batch, with the data needed to derive the checksum of its records alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchChecksum {
     whole: u32,
@@ -31,7 +31,7 @@ pub struct BatchChecksum {
 }
 
 impl BatchChecksum {
-    /// As the header says.
+    /// Returns the checksum that `header` declares.
     #[must_use]
     pub fn of(header: &BatchHeader) -> Self {
         let covered = header.to_bytes();
@@ -43,8 +43,8 @@ impl BatchChecksum {
         }
     }
 
-    /// Whether both batches hold the same records. Their headers may differ: some clients, and brokers, stamp a batch anew
-    /// when it is sent again.
+    /// Returns whether both batches hold the same records. Their headers may differ, because some clients and
+    /// brokers update the timestamps when a batch is retried.
     #[must_use]
     pub fn is_of_same_records(self, other: Self) -> bool {
         self == other || (self.records_len == other.records_len && self.of_records() == other.of_records())

@@ -1,21 +1,21 @@
-//! What can be wrong with records, and which Kafka error a client sees for it.
+//! Errors for invalid records, and the Kafka error codes that they map to.
 
 use thiserror::Error;
 
 use crate::{Compression, RefusedRecords};
 
-/// Why records were refused. Every variant carries the wrong value.
+/// An error from reading, validating or writing records. Variants carry the offending value.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RecordsError {
-    /// The buffer ends inside an entry: a torn tail, or more bytes are still to come.
-    #[error("incomplete entry: {needed} bytes needed, {available} there")]
+    /// The buffer ends inside an entry, either after a torn write or because more bytes are still to come.
+    #[error("incomplete entry: {needed} bytes needed, but only {available} available")]
     Incomplete {
-        /// Bytes that the entry or its header takes.
+        /// Size of the entry or its header, in bytes.
         needed: usize,
-        /// Bytes that are there.
+        /// Number of available bytes.
         available: usize,
     },
-    /// The length field is smaller than the smallest entry of its magic.
+    /// The length field is below the minimum for the entry's magic.
     #[error("entry length {length} is below the minimum of {minimum}")]
     LengthTooSmall {
         /// The length field as read.
@@ -23,58 +23,58 @@ pub enum RecordsError {
         /// The smallest legal value.
         minimum: i32,
     },
-    /// The length field and the bytes handed in disagree.
-    #[error("entry says that it takes {declared} bytes, {available} were given")]
+    /// The length field does not match the number of bytes given.
+    #[error("entry declares a size of {declared} bytes, but {available} were given")]
     LengthMismatch {
-        /// Size of the entry by its own length field.
+        /// Size of the entry according to its length field, in bytes.
         declared: usize,
-        /// Bytes that were given.
+        /// Number of bytes given.
         available: usize,
     },
-    /// The magic byte names no format.
-    #[error("unknown magic {magic}")]
+    /// The magic byte does not identify a known format.
+    #[error("unknown record format version (magic {magic})")]
     UnknownMagic {
         /// The magic byte as read.
         magic: i8,
     },
-    /// The magic byte names a format that is not accepted here.
-    #[error("magic {magic} is not accepted here")]
+    /// The format is known, but not allowed in this context.
+    #[error("unexpected record format version (magic {magic})")]
     UnexpectedMagic {
         /// The magic byte as read.
         magic: i8,
     },
-    /// The stored checksum is not that of the bytes.
-    #[error("stored CRC {stored:#010x}, computed {computed:#010x}")]
+    /// The stored checksum does not match the data.
+    #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     CrcMismatch {
-        /// Checksum in the entry.
+        /// The checksum stored in the entry.
         stored: u32,
-        /// Checksum of the bytes.
+        /// The checksum computed from the data.
         computed: u32,
     },
-    /// The compression bits name no codec.
+    /// The compression bits do not identify a known codec.
     #[error("unknown compression codec {id}")]
     UnknownCompression {
         /// The codec bits of the attributes.
         id: u8,
     },
     /// The codec is known, but not allowed for this request or format.
-    #[error("compression {codec} is not allowed here")]
+    #[error("{codec} compression is not supported by this request version or record format")]
     CompressionNotAllowed {
-        /// The codec in question.
+        /// The compression codec.
         codec: Compression,
     },
-    /// The compressed data cannot be read.
+    /// The compressed data is invalid.
     #[error("cannot decompress {codec} data: {reason}")]
     Decompress {
-        /// The codec in question.
+        /// The compression codec.
         codec: Compression,
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
     /// The decompressed data is larger than the caller allows.
     #[error("{codec} data decompresses to more than {limit} bytes")]
     DecompressedTooLarge {
-        /// The codec in question.
+        /// The compression codec.
         codec: Compression,
         /// The limit in bytes.
         limit: usize,
@@ -84,30 +84,30 @@ pub enum RecordsError {
         "Invalid record size: {size} exceeds the configured maximum record size of {limit} (max.decompressed.message.bytes)."
     )]
     RecordTooLarge {
-        /// The record's size in bytes, decompressed.
+        /// The decompressed size of the record, in bytes.
         size: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// The records would have to be in memory at once, and the process has too little.
+    /// The records must be held in memory at once, and exceed the per-batch memory limit.
     #[error(
-        "the records of a batch take more than {limit} bytes, which is all that the broker's memory limit allows: send smaller \
+        "the records of a batch need more than the {limit} bytes that the broker's memory limit allows: send smaller \
          batches, or raise the limit"
     )]
     BeyondMemory {
-        /// The most bytes of one batch's records.
+        /// Maximum size of one batch's records, in bytes.
         limit: usize,
     },
     /// The data could not be compressed.
     #[error("cannot compress with {codec}: {reason}")]
     Compress {
-        /// The codec in question.
+        /// The compression codec.
         codec: Compression,
-        /// What the encoder says.
+        /// The encoder's error message.
         reason: String,
     },
     /// The entry is larger than `max.message.bytes`.
-    #[error("{size} bytes are more than the maximum of {limit}")]
+    #[error("size of {size} bytes exceeds the maximum of {limit} bytes")]
     TooLarge {
         /// Size in bytes.
         size: usize,
@@ -117,20 +117,20 @@ pub enum RecordsError {
     /// There are no records.
     #[error("no records")]
     Empty,
-    /// A buffer that must hold one batch holds more.
-    #[error("more than one batch: {trailing} bytes after the first")]
+    /// A buffer that must hold exactly one batch has additional bytes.
+    #[error("expected exactly one batch, but {trailing} bytes follow it")]
     TrailingBytes {
-        /// Bytes after the first batch.
+        /// Number of bytes after the first batch.
         trailing: usize,
     },
     /// A client's batch starts at an offset other than 0.
-    #[error("base offset {base_offset} of a produced batch, which must be 0")]
+    #[error("base offset of a produced batch must be 0, but is {base_offset}")]
     BaseOffset {
         /// The base offset as read.
         base_offset: i64,
     },
-    /// The record count is not positive, or is not what the last offset delta says.
-    #[error("record count {count} does not fit last offset delta {last_offset_delta}")]
+    /// The record count is not positive, or does not match the last offset delta.
+    #[error("record count {count} does not match last offset delta {last_offset_delta}")]
     RecordCount {
         /// The count as read.
         count: i32,
@@ -140,81 +140,81 @@ pub enum RecordsError {
     /// A client may not write control batches.
     #[error("clients may not write control batches")]
     ControlBatch,
-    /// Producer id, epoch and sequence do not go together.
-    #[error("producer id {producer_id} with epoch {producer_epoch} and sequence {base_sequence}")]
+    /// The batch has a producer ID, but a negative producer epoch or sequence number.
+    #[error("invalid epoch {producer_epoch} or sequence {base_sequence} for producer ID {producer_id}")]
     ProducerState {
-        /// Producer id as read.
+        /// The producer ID as read.
         producer_id: i64,
-        /// Producer epoch as read.
+        /// The producer epoch as read.
         producer_epoch: i16,
-        /// First sequence as read.
+        /// The base sequence as read.
         base_sequence: i32,
     },
-    /// A transactional batch without a producer id.
-    #[error("transactional batch without a producer id")]
+    /// A transactional batch has no producer ID.
+    #[error("transactional batch has no producer ID")]
     TransactionalWithoutProducer,
-    /// A producer may not claim that the broker set the timestamps.
+    /// A producer set the timestamp type to `LogAppendTime`, which only the broker may do.
     #[error("producers may not set the timestamp type to LogAppendTime")]
     LogAppendTimeFromProducer,
-    /// Records that may not be written to this topic.
+    /// Some records violate the topic's config.
     #[error(transparent)]
     Refused(#[from] RefusedRecords),
-    /// A record's offset does not follow on that of the record before it.
-    #[error("offset {offset} does not fit a batch that starts at {base_offset}")]
+    /// A record's offset is not greater than the previous record's, or is too far from the base offset.
+    #[error("offset {offset} is out of order or out of range for a batch with base offset {base_offset}")]
     OffsetOrder {
-        /// The offset in question.
+        /// The record's offset.
         offset: i64,
         /// The batch's base offset.
         base_offset: i64,
     },
-    /// A record's fields do not add up.
+    /// A record cannot be decoded.
     #[error("record {index} is malformed: {fault}")]
     Malformed {
         /// Index of the record in its batch.
         index: i32,
-        /// What is wrong.
+        /// What is wrong with the record.
         fault: Fault,
     },
     /// The batch has bytes after its last record.
-    #[error("{trailing} bytes after the last of {count} records")]
+    #[error("{trailing} unexpected bytes after the last of {count} records")]
     BytesAfterRecords {
-        /// Bytes left over.
+        /// Number of bytes after the last record.
         trailing: usize,
-        /// Records that the header declares.
+        /// Number of records that the header declares.
         count: i32,
     },
 }
 
-/// What is wrong with the fields of one record or message.
+/// The reason why a record or message cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Fault {
-    /// A field goes beyond the end of the record or batch.
-    #[error("a field goes beyond the end")]
+    /// A field extends past the end of the record or batch.
+    #[error("a field extends past the end of the data")]
     Overrun,
-    /// A variable-length integer has too many bytes.
-    #[error("a variable-length integer is too long")]
+    /// A varint has too many bytes.
+    #[error("varint is too long")]
     Varint,
-    /// A length that may not be negative is.
+    /// A non-nullable field has a negative length.
     #[error("negative length {0}")]
     NegativeLength(i32),
-    /// The record's length is not the sum of its fields.
-    #[error("{0} bytes after the last field")]
+    /// The record is longer than the sum of its fields.
+    #[error("{0} unexpected bytes after the last field")]
     LeftOver(usize),
     /// The offset delta is not the record's index.
-    #[error("offset delta {0}")]
+    #[error("unexpected offset delta {0}")]
     OffsetDelta(i32),
     /// A compressed wrapper message has no value.
-    #[error("a compressed message without a value")]
+    #[error("compressed message has no value")]
     NullWrapper,
-    /// A compressed wrapper message inside another.
-    #[error("a compressed message inside a compressed message")]
+    /// A compressed wrapper message is nested inside another.
+    #[error("compressed message is nested inside another compressed message")]
     NestedWrapper,
-    /// An inner message has another magic than its wrapper.
-    #[error("inner magic {0} differs from that of the wrapper")]
+    /// An inner message has a different magic than its wrapper.
+    #[error("inner message has magic {0}, which differs from its wrapper")]
     InnerMagic(i8),
 }
 
-/// The Kafka error that a [`RecordsError`] becomes.
+/// The Kafka error code that a [`RecordsError`] maps to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KafkaError {
     /// CORRUPT_MESSAGE
@@ -230,7 +230,7 @@ pub enum KafkaError {
 }
 
 impl KafkaError {
-    /// The error code on the wire.
+    /// Returns the numeric error code.
     #[must_use]
     pub const fn code(self) -> i16 {
         match self {
@@ -244,7 +244,7 @@ impl KafkaError {
 }
 
 impl RecordsError {
-    /// The error that Kafka's broker answers a producer with in this case.
+    /// Returns the error code that Apache Kafka sends to a producer in this case.
     #[must_use]
     pub fn kafka_error(&self) -> KafkaError {
         match self {
@@ -258,7 +258,7 @@ impl RecordsError {
             Self::UnknownCompression { .. } | Self::CompressionNotAllowed { .. } => {
                 KafkaError::UnsupportedCompressionType
             }
-            // Kafka's reader skips an entry that is cut short and then misses the batch.
+            // Kafka skips a truncated entry and then rejects the request because it has no batch.
             Self::Incomplete { .. }
             | Self::LengthMismatch { .. }
             | Self::UnexpectedMagic { .. }
@@ -271,14 +271,14 @@ impl RecordsError {
             | Self::TransactionalWithoutProducer
             | Self::OffsetOrder { .. }
             | Self::RecordTooLarge { .. }
-            // The checksum is right: to send it again does not help.
+            // The checksum is valid in these cases, so a retry would not help.
             | Self::Decompress { .. }
             | Self::Malformed { .. }
             | Self::BytesAfterRecords { .. } => KafkaError::InvalidRecord,
         }
     }
 
-    /// Whether the entry is only cut short, as after a torn write, rather than wrong.
+    /// Returns whether the entry is merely truncated, as after a torn write, rather than corrupt.
     #[must_use]
     pub const fn is_incomplete(&self) -> bool {
         matches!(self, Self::Incomplete { .. })

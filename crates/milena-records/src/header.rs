@@ -1,76 +1,79 @@
-//! The header of a record batch of magic 2 (KIP-98), and the bytes of it that a broker changes.
+//! The header of a record batch with magic 2 (KIP-98), and the changes that a broker makes to it.
 
 use crate::batches::entry_len;
 use crate::reader::Reader;
 use crate::{Attributes, Compression, DELETE_HORIZON_BIT, Fault, RecordsError, TimestampType};
 
-/// Bytes before the records: the whole header.
+/// Size of the batch header in bytes.
 pub const HEADER_LEN: usize = 61;
-/// Bytes of base offset and length, which the length field does not count. Common to all magics.
+/// Size of the base offset and length fields in bytes, for every magic. The length field excludes them.
 pub const LOG_OVERHEAD: usize = 12;
-/// Bytes up to and with the magic byte, which lies at the same place in all formats.
+/// Number of bytes up to and including the magic byte, which has the same position in all formats.
 pub const PREFIX_LEN: usize = 17;
-/// Bytes that a broker sets at append: base offset, length, partition leader epoch. The CRC leaves them out.
+/// Size in bytes of the *head*: the base offset, length and partition leader epoch. The broker rewrites the
+/// head on append, and the CRC does not cover it.
 pub const HEAD_LEN: usize = 16;
-/// Where the bytes that the CRC covers begin: at the attributes.
+/// Position of the attributes, which are the first bytes that the CRC covers.
 pub const CRC_START: usize = 21;
-/// The smallest legal length field of a batch of magic 2.
+/// Minimum value of the length field for magic 2.
 pub const MIN_BATCH_LENGTH: i32 = 49;
 /// The largest value of a length field, which is an `i32`.
 pub const MAX_LENGTH: usize = 0x7fff_ffff;
-/// The current format.
+/// The magic byte of the current format.
 pub const MAGIC_V2: i8 = 2;
 
-/// The producer is not idempotent.
+/// Producer ID of a non-idempotent producer.
 pub const NO_PRODUCER_ID: i64 = -1;
-/// Goes with [`NO_PRODUCER_ID`].
+/// Producer epoch of a non-idempotent producer.
 pub const NO_PRODUCER_EPOCH: i16 = -1;
-/// Goes with [`NO_PRODUCER_ID`].
+/// Sequence number of a non-idempotent producer.
 pub const NO_SEQUENCE: i32 = -1;
-/// The record or batch has no timestamp.
+/// Timestamp of a record or batch that has none.
 pub const NO_TIMESTAMP: i64 = -1;
-/// The batch has not been appended by a leader.
+/// Leader epoch of a batch that no leader has appended yet.
 pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 
-/// The header of a record batch, field by field in the order on the wire.
+/// The header of a record batch, with its fields in wire order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: i64,
-    /// Bytes after this field.
+    /// Number of bytes after this field.
     pub batch_length: i32,
     /// Epoch of the leader that appended the batch.
     pub partition_leader_epoch: i32,
-    /// Format: 2, unless it stands for an older message ([`BatchHeader::of_message`]).
+    /// The format version: 2, unless the header represents a legacy message ([`BatchHeader::of_message`]).
     pub magic: i8,
-    /// CRC-32C of everything from the attributes on.
+    /// CRC-32C of all bytes from the attributes to the end of the batch.
     pub crc: u32,
     /// Codec, timestamp type and flags.
     pub attributes: Attributes,
-    /// Offset of the last record, less the base offset. Compaction keeps it.
+    /// Offset of the last record minus the base offset. Compaction preserves it.
     pub last_offset_delta: i32,
-    /// What the records' timestamp deltas add to, in milliseconds.
+    /// The timestamp that the records' timestamp deltas are relative to, in milliseconds.
     pub base_timestamp: i64,
-    /// The greatest timestamp, or the time of append.
+    /// The largest record timestamp, or the log append time, in milliseconds.
     pub max_timestamp: i64,
-    /// Producer id, or [`NO_PRODUCER_ID`].
+    /// Producer ID, or [`NO_PRODUCER_ID`].
     pub producer_id: i64,
     /// Producer epoch, or [`NO_PRODUCER_EPOCH`].
     pub producer_epoch: i16,
-    /// Sequence of the first record, or [`NO_SEQUENCE`].
+    /// Sequence number of the first record, or [`NO_SEQUENCE`].
     pub base_sequence: i32,
-    /// Records in the batch.
+    /// Number of records in the batch.
     pub record_count: i32,
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`. The records need not be there.
+    /// Parses the header at the start of `bytes`. The records need not be present.
     ///
     /// # Errors
-    /// Fewer bytes than a header takes, a magic other than 2, or a length below that of an empty batch.
+    /// Fails if the header is truncated, the magic is not 2, or the length is less than that of an empty
+    /// batch.
     pub fn parse(bytes: &[u8]) -> Result<Self, RecordsError> {
         let Some(header) = bytes.first_chunk().and_then(|chunk| Self::read(chunk).ok()) else {
-            // A wrong magic or length is told apart from a short buffer as soon as it can be.
+            // If the available bytes already show an invalid magic or length, report that instead of
+            // truncation.
             entry_len(bytes)?;
             return Err(RecordsError::Incomplete { needed: HEADER_LEN, available: bytes.len() });
         };
@@ -100,7 +103,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header as bytes.
+    /// Encodes the header.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
@@ -127,57 +130,57 @@ impl BatchHeader {
         bytes
     }
 
-    /// Offset of the last record.
+    /// Returns the offset of the last record.
     #[must_use]
     pub const fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(self.last_offset_delta as i64)
     }
 
-    /// Offset after the last record.
+    /// Returns the offset after the last record.
     #[must_use]
     pub const fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the whole batch in bytes.
     #[must_use]
     pub fn size_in_bytes(&self) -> usize {
         usize::try_from(self.batch_length).unwrap_or(0).saturating_add(LOG_OVERHEAD)
     }
 
-    /// The codec of the records.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// [`RecordsError::UnknownCompression`].
+    /// Returns [`RecordsError::UnknownCompression`] if the codec ID is unknown.
     pub fn compression(&self) -> Result<Compression, RecordsError> {
         self.attributes.compression()
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     #[must_use]
     pub const fn timestamp_type(&self) -> TimestampType {
         self.attributes.timestamp_type()
     }
 
-    /// Whether the batch is part of a transaction.
+    /// Returns whether the batch is part of a transaction.
     #[must_use]
     pub const fn is_transactional(&self) -> bool {
         self.attributes.is_transactional()
     }
 
-    /// Whether the batch holds control records.
+    /// Returns whether the batch holds control records.
     #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes.is_control()
     }
 
-    /// Whether the producer is idempotent.
+    /// Returns whether the batch has a producer ID, that is, whether its producer is idempotent.
     #[must_use]
     pub const fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Sequence of the last record, or [`NO_SEQUENCE`].
+    /// Returns the sequence number of the last record, or [`NO_SEQUENCE`].
     #[must_use]
     pub const fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE {
@@ -187,14 +190,16 @@ impl BatchHeader {
     }
 }
 
-/// The sequence `increment` records later: after `i32::MAX` comes 0. Both must not be negative.
+/// Adds `increment` to a sequence number, wrapping from `i32::MAX` to 0. Neither argument may be negative.
 #[must_use]
 pub const fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     sequence.wrapping_add(increment) & i32::MAX
 }
 
-/// The first [`HEAD_LEN`] bytes of the batch for its place in the log. The CRC does not cover them, so a leader
-/// writes these and then the producer's bytes from [`HEAD_LEN`] on, without a copy of the records.
+/// Returns the first [`HEAD_LEN`] bytes of the batch with the given base offset and leader epoch.
+///
+/// The CRC does not cover these bytes, so a leader can write them followed by the rest of the producer's
+/// batch, without copying the records.
 #[must_use]
 pub fn head_with(header: &BatchHeader, base_offset: i64, partition_leader_epoch: i32) -> [u8; HEAD_LEN] {
     let placed = BatchHeader { base_offset, partition_leader_epoch, ..*header };
@@ -202,11 +207,11 @@ pub fn head_with(header: &BatchHeader, base_offset: i64, partition_leader_epoch:
     *bytes.first_chunk().unwrap_or(&[0; HEAD_LEN])
 }
 
-/// The header of `batch` with another timestamp type and maximum timestamp, and the CRC that goes with it. The
-/// records' own bytes stay as they are.
+/// Returns the header of `batch` with a new timestamp type and maximum timestamp, and a recomputed CRC. The
+/// records need not change.
 ///
 /// # Errors
-/// Bytes that are not one whole batch.
+/// Fails if `batch` does not start with a complete batch.
 pub fn restamped_header(
     batch: &[u8],
     timestamp_type: TimestampType,
@@ -225,9 +230,10 @@ pub fn restamped_header(
 }
 
 impl BatchHeader {
-    /// The header of the batch when compaction has taken all of its records: offsets, producer and sequences stay, so
-    /// that its readers know the producer (as Kafka's `DefaultRecordBatch.writeEmptyHeader`). It is the whole
-    /// batch.
+    /// Returns the header of the empty batch that remains when compaction removes all records.
+    ///
+    /// It keeps the offsets, producer ID and sequence numbers, so that producer state can be rebuilt from it,
+    /// like Kafka's `DefaultRecordBatch.writeEmptyHeader`. The header is the whole batch.
     #[must_use]
     pub fn emptied(&self) -> Self {
         let attributes = self.attributes.with_compression(Compression::None).without(DELETE_HORIZON_BIT);
@@ -242,14 +248,14 @@ impl BatchHeader {
         emptied.with_crc_of(&[])
     }
 
-    /// When tombstones and transaction markers of the batch may go, in milliseconds, where a cleaning has set it
-    /// (KIP-534).
+    /// Returns the time in milliseconds after which the batch's tombstones and transaction markers may be
+    /// removed, if the log cleaner has set it (KIP-534).
     #[must_use]
     pub fn delete_horizon(&self) -> Option<i64> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
 
-    /// The header with the CRC of its own covered fields followed by `records`.
+    /// Returns a copy whose CRC is computed from this header and `records`.
     #[must_use]
     pub fn with_crc_of(self, records: &[u8]) -> Self {
         let bytes = self.to_bytes();

@@ -1,4 +1,4 @@
-//! Going over the records of a batch without keeping what they hold.
+//! Scans the records of a batch without keeping their keys, values or headers.
 
 use std::ops::ControlFlow;
 
@@ -9,24 +9,25 @@ use crate::record::RawRecord;
 use crate::varint;
 use crate::{Batch, BatchHeader, Fault, Record, RecordsError, TimestampType};
 
-/// A record without its key, value and headers.
+/// The metadata of a record, without its key, value and headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordHead {
-    /// Its offset in the partition.
+    /// Offset in the partition.
     pub offset: i64,
-    /// Its timestamp in milliseconds, or [`NO_TIMESTAMP`].
+    /// Timestamp in milliseconds, or [`NO_TIMESTAMP`].
     pub timestamp: i64,
-    /// Whether its key is not null.
+    /// Whether the key is non-null.
     pub has_key: bool,
 }
 
 impl Batch<'_> {
-    /// Shows the records to `visit`, one after the other, until it has seen enough. They are decompressed piece by piece,
-    /// to at most `limit` bytes: however many there are, it takes little memory, and none that is new.
+    /// Calls `visit` for each record until it returns `Break`.
+    ///
+    /// The records are decompressed incrementally, to at most `limit` bytes, into a small reused buffer.
     ///
     /// # Errors
-    /// An unknown codec, data that it cannot read, or more than `limit` bytes of it; records that are malformed, or not as
-    /// many as the header says.
+    /// Fails if the codec is unknown, the compressed data is corrupt or expands to more than `limit` bytes, a
+    /// record is malformed, or the record count differs from the header's.
     pub fn each_record(
         &self,
         limit: usize,
@@ -44,7 +45,7 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// As [`Batch::each_record`], of a batch that is known to be of magic 2.
+    /// Like [`Batch::each_record`], for a batch that is known to have magic 2.
     pub(crate) fn each_record_of_batch(
         &self,
         limit: usize,
@@ -67,7 +68,7 @@ impl Batch<'_> {
         let count = header.record_count;
         while input.index < count {
             let mut index = input.index;
-            // Most records lie in one piece.
+            // Fast path: most records are entirely within one piece.
             let mut whole = Reader::new(input.rest());
             while index < count {
                 let mut next = whole;
@@ -94,7 +95,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Checks that no record of a batch of magic 2 has more than `limit` bytes, before it is decompressed further.
+    /// Checks that no record of a batch with magic 2 exceeds `limit` bytes. Fails as soon as it reads the
+    /// length of such a record, without decompressing the rest.
     pub(crate) fn check_record_sizes(&self, limit: usize, batch_limit: usize) -> Result<(), RecordsError> {
         let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
         let pieces = Pieces::new(self.header.compression()?, encoded, batch_limit, Lz4Header::Standard)?;
@@ -112,7 +114,8 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// The greatest timestamp of the records, whatever the header says; the header's where they cannot be read.
+    /// Returns the largest record timestamp. Falls back to the header's `max_timestamp` only if the records
+    /// cannot be read.
     #[must_use]
     pub fn newest_timestamp(&self) -> i64 {
         let mut newest = NO_TIMESTAMP;
@@ -123,7 +126,7 @@ impl Batch<'_> {
         if read.is_ok() { newest } else { self.header.max_timestamp }
     }
 
-    /// The header, with the greatest timestamp of the records where its own cannot be right.
+    /// Returns the header, with `max_timestamp` recomputed from the records if it is provably wrong.
     #[must_use]
     pub fn timed_header(&self) -> BatchHeader {
         if self.header.has_wrong_time() {
@@ -134,8 +137,10 @@ impl Batch<'_> {
 }
 
 impl BatchHeader {
-    /// Whether the records alone tell how new they are. Milena 0.1 stored compressed batches with the greatest timestamp that
-    /// their producers wrote, and some write too small a one, or none. Those of older formats Kafka has checked.
+    /// Returns whether `max_timestamp` may be wrong, so that only the records give the true value.
+    ///
+    /// Milena 0.1 stored compressed batches with the producer's `max_timestamp`, and some producers set it
+    /// too low or not at all. Legacy messages are not affected, because Kafka validated them.
     #[must_use]
     pub fn has_doubtful_time(&self) -> bool {
         self.attributes.is_compressed()
@@ -143,7 +148,8 @@ impl BatchHeader {
             && !self.is_message()
     }
 
-    /// Whether the greatest timestamp is not even that of the first record.
+    /// Returns whether `max_timestamp` is provably wrong, because it is less than the first record's
+    /// timestamp.
     #[must_use]
     pub fn has_wrong_time(&self) -> bool {
         self.max_timestamp < self.base_timestamp
@@ -153,14 +159,14 @@ impl BatchHeader {
     }
 }
 
-/// Decompressed bytes, read beyond the ends of pieces.
+/// A reader of decompressed bytes that continues across piece boundaries.
 pub(crate) struct Input<'a> {
     pieces: Pieces<'a>,
-    /// Where in the piece.
+    /// Position in the current piece.
     at: usize,
-    /// The record that comes next.
+    /// Index of the next record.
     index: i32,
-    /// How much of it has not been read.
+    /// Number of unread bytes in the current record.
     record_left: usize,
 }
 
@@ -169,7 +175,7 @@ impl<'a> Input<'a> {
         Self { pieces, at: 0, index: 0, record_left: 0 }
     }
 
-    /// Skips a message of a set. The answer is the offset that it says.
+    /// Skips one message of a message set and returns its offset field.
     pub(crate) fn skip_message(&mut self) -> Result<i64, RecordsError> {
         self.record_left = usize::MAX;
         let mut head = [0; LOG_OVERHEAD];
@@ -187,13 +193,13 @@ impl<'a> Input<'a> {
         self.pieces.piece().get(self.at..).unwrap_or_default()
     }
 
-    /// The record `index` comes next, `left` bytes before the end of the piece.
+    /// Resumes at record `index`, which starts `left` bytes before the end of the current piece.
     fn go_on_at(&mut self, index: i32, left: usize) {
         self.index = index;
         self.at = self.pieces.piece().len().saturating_sub(left);
     }
 
-    /// Whether there are more bytes. Then some are in the piece.
+    /// Returns whether any bytes remain, and advances to the next piece if the current piece is exhausted.
     pub(crate) fn more(&mut self) -> Result<bool, RecordsError> {
         if self.rest().is_empty() {
             self.at = 0;
@@ -206,7 +212,8 @@ impl<'a> Input<'a> {
         RecordsError::Malformed { index: self.index, fault }
     }
 
-    /// Reads a record that lies in several pieces, or is malformed: timestamp delta, offset delta, whether it has a key.
+    /// Reads a record that spans several pieces or is malformed. Returns its timestamp delta, its offset
+    /// delta and whether it has a key.
     fn record(&mut self) -> Result<(i64, i32, bool), RecordsError> {
         self.record_left = usize::MAX;
         let len = self.varint()?;
@@ -246,7 +253,7 @@ impl<'a> Input<'a> {
         Reader::new(&encoded).varlong().map_err(|fault| self.fault(fault))
     }
 
-    /// The bytes of an integer of variable length.
+    /// Copies the bytes of a varint, which may span pieces, so that it can be decoded from a slice.
     fn integer(&mut self) -> Result<[u8; varint::MAX_LEN_64], RecordsError> {
         let mut encoded = [0; varint::MAX_LEN_64];
         for place in &mut encoded {
@@ -259,14 +266,14 @@ impl<'a> Input<'a> {
     }
 
     fn byte(&mut self) -> Result<u8, RecordsError> {
-        // Not before the next piece is there.
+        // Load the next piece first, if the current piece is exhausted.
         self.more()?;
         let byte = self.rest().first().copied();
         self.skip(1)?;
         byte.ok_or_else(|| self.fault(Fault::Overrun))
     }
 
-    /// Skips a length and that many bytes; none for a negative length. The answer is the length.
+    /// Skips a length-prefixed field and returns its length. A negative length means null.
     fn skip_bytes(&mut self) -> Result<i32, RecordsError> {
         let len = self.varint()?;
         self.skip(usize::try_from(len).unwrap_or(0))?;

@@ -1,8 +1,12 @@
-//! Message sets: what was before record batches. Magic 0 (Kafka 0.8) has no timestamps, magic 1 (0.10, KIP-32) has.
+//! Message sets, the format that preceded record batches. Magic 0 (Kafka 0.8) has no timestamps, and magic 1
+//! (Kafka 0.10, KIP-32) adds them.
 //!
-//! A set is messages one after the other. A compressed message is a wrapper, whose value is a message set. What is
-//! appended to a log is batches of magic 2: [`up_convert`] takes what old clients produce, [`down_convert`] gives what
-//! they can read. What Kafka itself wrote of old is in its logs yet, and read as it is (`stored`).
+//! A message set is a sequence of messages. A compressed message is a *wrapper* whose value is another
+//! message set.
+//!
+//! Only batches with magic 2 are appended to a log. [`up_convert`] converts what old producers send, and
+//! [`down_convert`] converts batches for old consumers. A log that an old Kafka broker wrote may still
+//! contain messages, which the `stored` module reads without conversion.
 
 mod down;
 mod format;

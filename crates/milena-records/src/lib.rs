@@ -1,9 +1,15 @@
-//! Record batches and message sets: parsing, checking, compression, conversion. No I/O, no wire schemas.
+//! Parsing, validation, compression and conversion of Kafka record batches and message sets. This crate does
+//! no I/O and has no request schemas.
 //!
-//! A batch of magic 2 is what is appended to a log. A producer's batch is checked in place by [`validate_produce`] and
-//! stored as it came, but for the [`HEAD_LEN`] bytes that [`head_with`] gives. Formats are those of Kafka's
-//! protocol guide, and what is refused is what Kafka's `LogValidator` refuses. Older messages that Kafka left in a log
-//! are read as batches are ([`Batch::parse`]).
+//! [`Batch`] and [`Batches`] read batches in place, [`BatchBuilder`] writes them, and [`legacy`] converts to
+//! and from the message sets of old clients. The formats follow Kafka's protocol guide.
+//!
+//! Only batches with magic 2 are appended to a log. [`validate_produce`] checks a producer's batch in place
+//! and rejects what Kafka's `LogValidator` rejects. The batch is then stored unchanged, except for the first
+//! [`HEAD_LEN`] bytes, which [`head_with`] computes. Legacy messages in a log that Kafka wrote are read as
+//! batches by [`Batch::parse`].
+//!
+//! Malformed input never causes a panic, and decompression stops at a limit that the caller sets.
 
 mod attributes;
 mod batch_records;

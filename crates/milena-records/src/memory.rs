@@ -1,5 +1,7 @@
-//! The memory that threads share for decompressing and converting batches, in a process that has a limit. Ordinary batches
-//! need little and never wait; for a large one a thread takes a turn. Nothing else is waited for during a turn.
+//! Limits the memory that threads use to decompress and convert batches, in a process with a memory limit.
+//!
+//! Ordinary batches need little memory and never wait. For a large batch, a thread must hold one of a fixed
+//! number of permits, called *turns*. A thread waits for nothing else while it holds a turn.
 
 use std::{
     cell::Cell,
@@ -9,14 +11,14 @@ use std::{
 
 use crate::RecordsError;
 
-/// How much memory batches may take.
+/// Limits on the memory used to process batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchMemory {
-    /// Bytes that any thread may hold without a turn.
+    /// Number of bytes that any thread may hold without a turn.
     pub small_bytes: usize,
-    /// Most bytes of one batch's records. A conversion holds up to three copies.
+    /// Maximum size of one batch's records, in bytes. A conversion holds up to 3 copies.
     pub largest_bytes: usize,
-    /// Threads that may hold more than `small_bytes` at a time.
+    /// Number of threads that may hold more than `small_bytes` at the same time.
     pub turns: usize,
 }
 
@@ -29,12 +31,13 @@ thread_local! {
     static HAS_TURN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Limits the whole process from now on. Only the first call counts.
+/// Sets the limits for the whole process. Only the first call has an effect.
 pub fn limit_batch_memory(limit: BatchMemory) {
     LIMIT.get_or_init(|| limit);
 }
 
-/// Memory that this thread holds for a batch. A turn lasts until the thread's last claim is dropped.
+/// A guard for the memory that this thread holds for a batch. The thread releases its turn when its last
+/// claim is dropped.
 #[derive(Debug)]
 pub(crate) struct Claim {
     limit: Option<&'static BatchMemory>,
@@ -42,7 +45,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// A claim of nothing yet.
+    /// Creates a claim that holds no memory yet.
     pub(crate) fn open() -> Claim {
         let limit = LIMIT.get();
         if limit.is_some() {
@@ -51,12 +54,12 @@ impl Claim {
         Claim { limit, on_this_thread: PhantomData }
     }
 
-    /// Whether the process has a limit.
+    /// Returns whether the process has a memory limit.
     pub(crate) fn is_limited(&self) -> bool {
         self.limit.is_some()
     }
 
-    /// Refuses more bytes than one batch may take.
+    /// Fails if `bytes` exceeds the per-batch limit.
     pub(crate) fn check(&self, bytes: usize) -> Result<(), RecordsError> {
         match self.limit {
             Some(limit) if bytes > limit.largest_bytes => {
@@ -66,7 +69,7 @@ impl Claim {
         }
     }
 
-    /// Waits until this thread may hold so many bytes.
+    /// Blocks until this thread may hold `bytes` bytes.
     pub(crate) fn wait_for(&self, bytes: usize) {
         let Some(limit) = self.limit.filter(|limit| bytes > limit.small_bytes) else { return };
         if !HAS_TURN.replace(true) {
@@ -76,7 +79,7 @@ impl Claim {
         }
     }
 
-    /// [`Claim::check`], then [`Claim::wait_for`].
+    /// Calls [`Claim::check`] and then [`Claim::wait_for`].
     pub(crate) fn grow_to(&self, bytes: usize) -> Result<(), RecordsError> {
         self.check(bytes).map(|()| self.wait_for(bytes))
     }

@@ -1,4 +1,4 @@
-//! A cursor over bytes that never goes beyond their end.
+//! A bounds-checked cursor over a byte slice.
 
 use crate::Fault;
 use crate::varint::{self, VarintError};
@@ -61,19 +61,19 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// A zigzag-encoded `i32` of at most 5 bytes.
+    /// Reads a zigzag-encoded `i32` of at most 5 bytes.
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<i32, Fault> {
         varint::read_i32(&mut self.rest).map_err(varint_fault)
     }
 
-    /// A zigzag-encoded `i64` of at most 10 bytes.
+    /// Reads a zigzag-encoded `i64` of at most 10 bytes.
     #[inline]
     pub(crate) fn varlong(&mut self) -> Result<i64, Fault> {
         varint::read_i64(&mut self.rest).map_err(varint_fault)
     }
 
-    /// A length as `varint` and that many bytes; `None` for a negative length, as Kafka reads it.
+    /// Reads bytes that are prefixed with a varint length. Like Kafka, treats any negative length as null.
     #[inline]
     pub(crate) fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, Fault> {
         match usize::try_from(self.varint()?) {
@@ -82,14 +82,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A length as `varint`, which may not be negative, and that many bytes.
+    /// Reads bytes that are prefixed with a varint length, which must not be negative.
     #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Fault> {
         let len = self.varint()?;
         self.take(usize::try_from(len).map_err(|_| Fault::NegativeLength(len))?)
     }
 
-    /// A length as `i32` and that many bytes; `None` for a negative length, as Kafka reads it.
+    /// Reads bytes that are prefixed with an `i32` length. Like Kafka, treats any negative length as null.
     pub(crate) fn nullable_bytes_i32(&mut self) -> Result<Option<&'a [u8]>, Fault> {
         match usize::try_from(self.i32()?) {
             Ok(len) => self.take(len).map(Some),

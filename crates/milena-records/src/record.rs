@@ -1,18 +1,18 @@
-//! Single records of a batch of magic 2: reading them in place, and writing them.
+//! Reads the records of a batch with magic 2 in place, and writes them.
 
 use crate::reader::Reader;
 use crate::{Fault, writer};
 
-/// A header of a record (KIP-82).
+/// A record header (KIP-82).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// Its key: UTF-8 by specification, which Kafka's broker does not check either.
+    /// The key. The specification requires UTF-8, but like Kafka, the broker does not check it.
     pub key: &'a [u8],
-    /// Its value, which may be null.
+    /// The value, which may be null.
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of one record, still encoded. They were checked when the record was read.
+/// An iterator over the encoded headers of one record. They were validated when the record was read.
 #[derive(Debug, Clone, Copy)]
 pub struct Headers<'a> {
     count: i32,
@@ -23,7 +23,7 @@ impl Headers<'_> {
     /// No headers.
     pub const EMPTY: Self = Self { count: 0, encoded: Reader::new(&[]) };
 
-    /// Whether there are none.
+    /// Returns whether no headers remain.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.count == 0
@@ -42,22 +42,22 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// One record as a consumer sees it. Its bytes lie in the batch, or in what that was decompressed to.
+/// A record as a consumer sees it. It borrows from the batch or from the decompressed buffer.
 #[derive(Debug, Clone, Copy)]
 pub struct Record<'a> {
-    /// Its offset in the partition.
+    /// Offset in the partition.
     pub offset: i64,
-    /// Its timestamp in milliseconds, or [`crate::NO_TIMESTAMP`].
+    /// Timestamp in milliseconds, or [`crate::NO_TIMESTAMP`].
     pub timestamp: i64,
-    /// Its key, which may be null.
+    /// The key, which may be null.
     pub key: Option<&'a [u8]>,
-    /// Its value, which may be null.
+    /// The value, which may be null.
     pub value: Option<&'a [u8]>,
-    /// Its headers.
+    /// The record headers.
     pub headers: Headers<'a>,
 }
 
-/// One record as it is encoded: relative to its batch.
+/// A record as it is encoded, with its offset and timestamp relative to the batch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RawRecord<'a> {
     pub(crate) timestamp_delta: i64,
@@ -94,7 +94,7 @@ fn read_headers<'a>(body: &mut Reader<'a>) -> Result<Headers<'a>, Fault> {
     Ok(headers)
 }
 
-/// Apart from the path of records without headers, which are most.
+/// Validates and skips `count` headers. Kept out of the inlined path, because most records have no headers.
 fn check_headers(count: i32, body: &mut Reader<'_>) -> Result<(), Fault> {
     if count < 0 {
         return Err(Fault::NegativeLength(count));
@@ -120,7 +120,7 @@ pub(crate) struct NewRecord<'a, 'h> {
 }
 
 impl NewRecord<'_, '_> {
-    /// Appends the record to `out`; `None` if a length does not fit an `i32`.
+    /// Appends the record to `out`. Returns `None` if a length does not fit in an `i32`.
     pub(crate) fn write(&self, out: &mut Vec<u8>) -> Option<()> {
         let body_len = i32::try_from(self.body_len()).ok()?;
         writer::put_varint(out, body_len);

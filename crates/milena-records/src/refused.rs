@@ -1,4 +1,4 @@
-//! Records that a topic does not take, each with why (KIP-467), as Kafka's `LogValidator` tells of them.
+//! Per-record errors (KIP-467), reported in the same form as by Kafka's `LogValidator`.
 
 use std::fmt;
 
@@ -6,38 +6,41 @@ use thiserror::Error;
 
 use crate::KafkaError;
 
-/// Most records that are named: each takes room in the answer. Kafka names all.
+/// Maximum number of record errors that are listed, to bound the response size. Kafka lists all of them.
 const MOST_NAMED: usize = 100;
-/// Most records that the message of the whole batch names.
+/// Maximum number of record errors in the error message for the whole batch.
 const MOST_SHOWN: usize = 3;
 
-/// Why a topic does not take a record.
+/// The reason why a topic rejects a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum RecordFault {
-    /// A record without a key for a compacted topic.
+    /// The record has no key, and the topic is compacted.
     #[error("Compacted topic cannot accept message without key")]
     NoKey,
-    /// A timestamp outside of what `message.timestamp.before/after.max.ms` allow.
+    /// The timestamp is outside the range that `message.timestamp.before.max.ms` and
+    /// `message.timestamp.after.max.ms` allow.
     #[error(
         "Timestamp {timestamp} of message is out of range. The timestamp should be within [{earliest}, {latest}]"
     )]
     Timestamp {
         /// The record's timestamp, milliseconds since the epoch.
         timestamp: i64,
-        /// The earliest that is allowed.
+        /// The earliest allowed timestamp.
         earliest: i64,
-        /// The latest that is allowed.
+        /// The latest allowed timestamp.
         latest: i64,
     },
-    /// A key or a value that names no schema, for a topic that demands one.
-    #[error("The topic demands schemas (confluent.{part}.schema.validation), and the {part} names none")]
+    /// The key or value has no schema ID, and the topic validates schemas.
+    #[error(
+        "The topic requires a schema (confluent.{part}.schema.validation), but the record {part} has no schema ID"
+    )]
     NoSchema {
         /// `key` or `value`.
         part: &'static str,
     },
-    /// A key or a value with a schema that is no version of its subject.
+    /// The schema of the key or value is not registered under the expected subject.
     #[error(
-        "The topic demands schemas (confluent.{part}.schema.validation), and that of the {part} is no version of its subject"
+        "The topic requires a schema (confluent.{part}.schema.validation), but the schema of the record {part} is not registered under its subject"
     )]
     UnknownSchema {
         /// `key` or `value`.
@@ -45,7 +48,7 @@ pub enum RecordFault {
     },
 }
 
-/// The records of a batch that are not taken, for which none of the batch is.
+/// The invalid records of a batch. One invalid record causes the whole batch to be rejected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RefusedRecords {
     named: Vec<(i32, RecordFault)>,
@@ -54,7 +57,7 @@ pub struct RefusedRecords {
 }
 
 impl RefusedRecords {
-    /// One more, by its index in the batch.
+    /// Records an error for the record at `index` in the batch.
     pub fn add(&mut self, index: i32, fault: RecordFault) {
         self.total += 1;
         self.bad_time |= matches!(fault, RecordFault::Timestamp { .. });
@@ -63,22 +66,22 @@ impl RefusedRecords {
         }
     }
 
-    /// The first of them: index in the batch, and why.
+    /// Returns the first 100 errors, as (index in the batch, reason).
     #[must_use]
     pub fn named(&self) -> &[(i32, RecordFault)] {
         &self.named
     }
 
-    /// What the batch is refused with.
+    /// Returns the error code for the whole batch.
     #[must_use]
     pub const fn kafka_error(&self) -> KafkaError {
         if self.bad_time { KafkaError::InvalidTimestamp } else { KafkaError::InvalidRecord }
     }
 
-    /// Nothing where all are taken.
+    /// Returns `Ok` if no record was rejected.
     ///
     /// # Errors
-    /// There are some that are not.
+    /// Returns `self` if any record was rejected.
     pub fn none(self) -> Result<(), RefusedRecords> {
         if self.total == 0 { Ok(()) } else { Err(self) }
     }

@@ -1,4 +1,4 @@
-//! What several files of tests share.
+//! Helpers shared by the test modules.
 
 mod batches;
 mod building;
@@ -14,10 +14,10 @@ use bytes::Bytes;
 use crate::compression::{self, Lz4Header};
 use crate::{Batch, BatchBuilder, BatchHeader, Compression, HEADER_LEN, Header, Record};
 
-/// More than any test decompresses to.
+/// A decompression limit that no test reaches, in bytes.
 const LIMIT: usize = 1 << 20;
 
-/// A record with its own bytes, to compare.
+/// An owned record, for comparisons.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Owned {
     offset: i64,
@@ -42,13 +42,14 @@ impl From<Record<'_>> for Owned {
     }
 }
 
-/// The records of the batch that `bytes` start with.
+/// Returns the records of the batch at the start of `bytes`.
 fn records_of(bytes: &[u8]) -> Vec<Owned> {
     let records = Batch::parse(bytes).unwrap().records(LIMIT).unwrap();
     records.iter().map(|record| record.unwrap().into()).collect()
 }
 
-/// What a producer sends: three records with keys, from offset 0, at 1000, 1001 and 1002 ms.
+/// Returns a batch as a producer sends it: 3 keyed records from offset 0, with timestamps 1000, 1001 and
+/// 1002.
 fn produced(codec: Compression) -> Bytes {
     batch_at(0, codec)
 }
@@ -62,21 +63,21 @@ fn batch_at(base_offset: i64, codec: Compression) -> Bytes {
     batch.build().unwrap()
 }
 
-/// The batch with a changed header and the CRC that goes with it.
+/// Returns `batch` with a modified header and a recomputed CRC.
 fn with_header(batch: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = BatchHeader::parse(batch).unwrap();
     change(&mut header);
     with_records(header, &batch[HEADER_LEN..])
 }
 
-/// A batch of these encoded records under a codec.
+/// Builds a batch by compressing the encoded `records` with `codec`.
 fn compressed(codec: Compression, header: BatchHeader, records: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     compression::compress(codec.into(), records, &mut out, Lz4Header::Standard).unwrap();
     with_records(BatchHeader { attributes: header.attributes.with_compression(codec), ..header }, &out)
 }
 
-/// The header, with the CRC of these records, and the records.
+/// Builds a batch from a header and a payload, with a matching length and CRC.
 fn with_records(mut header: BatchHeader, records: &[u8]) -> Vec<u8> {
     header.batch_length = i32::try_from(records.len() + HEADER_LEN - crate::LOG_OVERHEAD).unwrap();
     [&header.with_crc_of(records).to_bytes(), records].concat()

@@ -1,4 +1,4 @@
-//! The checks of a client's batch, as Kafka's `LogValidator` makes them, without an allocation or a copy.
+//! Validates a producer's batch like Kafka's `LogValidator`, without allocating or copying.
 
 use std::ops::ControlFlow;
 
@@ -6,14 +6,14 @@ use crate::compression::{Memory, has_linked_blocks};
 use crate::header::{HEADER_LEN, MAX_LENGTH, NO_TIMESTAMP};
 use crate::{Batch, BatchHeader, Compression, RecordFault, RecordsError, RefusedRecords, TimestampType};
 
-/// What a topic and a request version allow.
+/// The validation rules, derived from the topic config and the request version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceRules {
-    /// `max.message.bytes`: size of the whole batch.
+    /// Maximum size of the whole batch in bytes (`max.message.bytes`).
     pub max_message_bytes: usize,
-    /// Whether zstd is allowed: Produce 7 and above.
+    /// Whether zstd is allowed, which requires Produce v7 or later.
     pub allow_zstd: bool,
-    /// Whether every record needs a key: compacted topics.
+    /// Whether every record must have a key, as in compacted topics.
     pub require_keys: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -23,17 +23,18 @@ pub struct ProduceRules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// The most bytes that compressed records may hold.
+    /// Maximum decompressed size of the whole batch, in bytes.
     pub max_decompressed_bytes: usize,
-    /// `max.decompressed.message.bytes`: size of one record of a compressed batch.
+    /// Maximum size of one record in a compressed batch, in bytes (`max.decompressed.message.bytes`).
     pub max_decompressed_record_bytes: usize,
 }
 
-/// The default of `max.decompressed.message.bytes`, which is no limit: only a lower one costs a pass over the records.
+/// The default of `max.decompressed.message.bytes`, which means unlimited. Only a lower value costs an extra
+/// pass over the records.
 const ANY_RECORD_BYTES: usize = 2_147_483_639;
 
 impl ProduceRules {
-    /// Kafka's defaults for a topic, and as many decompressed bytes as a batch has without compression.
+    /// Returns Kafka's topic defaults. The decompression limit is the maximum size of an uncompressed batch.
     #[must_use]
     pub const fn defaults(now_ms: i64) -> Self {
         Self {
@@ -49,7 +50,7 @@ impl ProduceRules {
         }
     }
 
-    /// The earliest and the latest timestamp that a record may have.
+    /// Returns the range of allowed record timestamps.
     const fn timestamp_bounds(&self) -> TimestampBounds {
         match self.timestamp_type {
             TimestampType::CreateTime => TimestampBounds {
@@ -78,37 +79,40 @@ impl TimestampBounds {
     }
 }
 
-/// A batch that may be appended.
+/// A batch that has passed validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceBatch {
     /// The header as the producer wrote it.
     pub header: BatchHeader,
     /// The codec.
     pub compression: Compression,
-    /// What the maximum timestamp of the stored batch must be: the greatest of the records, or the time of append.
+    /// The maximum timestamp to store: the largest record timestamp, or the log append time.
     pub max_timestamp: i64,
-    /// What the timestamp type of the stored batch must be.
+    /// The timestamp type to store.
     pub timestamp_type: TimestampType,
-    /// Whether the records' offsets count up from 0. Where they do not, [`Batch::renumbered`] is what Kafka stores.
+    /// Whether the record offsets are consecutive from 0. If not, store the result of [`Batch::renumbered`],
+    /// as Kafka does.
     pub is_numbered: bool,
 }
 
 impl ProduceBatch {
-    /// Whether the stored header differs from the producer's beyond its head, so that
-    /// [`crate::restamped_header`] is needed.
+    /// Returns whether the maximum timestamp or the timestamp type must be rewritten with
+    /// [`crate::restamped_header`] before the batch is stored.
     #[must_use]
     pub fn needs_restamp(&self) -> bool {
         self.header.max_timestamp != self.max_timestamp || self.header.timestamp_type() != self.timestamp_type
     }
 }
 
-/// Checks what a client produced to one partition: exactly one batch of magic 2.
+/// Validates the records that a client produced to one partition, which must be exactly one batch with magic
+/// 2.
 ///
-/// Every record is looked at, compressed or not, and the greatest timestamp is taken from them: producers write anything
-/// into the header.
+/// Every record is checked, even in a compressed batch. The maximum timestamp is computed from the records,
+/// because the value in the header is unreliable.
 ///
 /// # Errors
-/// What `LogValidator` and `UnifiedLog` refuse; [`RecordsError::kafka_error`] says how it is answered.
+/// Fails for a batch that Kafka's `LogValidator` or `UnifiedLog` would reject. [`RecordsError::kafka_error`]
+/// gives the error code for the response.
 pub fn validate_produce(bytes: &[u8], rules: &ProduceRules) -> Result<ProduceBatch, RecordsError> {
     if bytes.is_empty() {
         return Err(RecordsError::Empty);
@@ -129,7 +133,8 @@ pub fn validate_produce(bytes: &[u8], rules: &ProduceRules) -> Result<ProduceBat
     check_header(&batch.header)?;
     let encoded = batch.bytes.get(HEADER_LEN..).unwrap_or_default();
     if compression == Compression::Lz4 && has_linked_blocks(encoded) {
-        let reason = "Kafka's clients cannot read blocks that refer to each other".to_owned();
+        let reason =
+            "frames with linked blocks are not supported, because Kafka clients cannot read them".to_owned();
         return Err(RecordsError::Decompress { codec: compression, reason });
     }
     if compression != Compression::None && rules.max_decompressed_record_bytes < ANY_RECORD_BYTES {
@@ -176,9 +181,9 @@ fn check_header(header: &BatchHeader) -> Result<(), RecordsError> {
     Ok(())
 }
 
-/// What the records say.
+/// Facts collected from the records of a batch.
 struct Records {
-    /// Their greatest timestamp.
+    /// The largest record timestamp.
     newest: i64,
     is_numbered: bool,
 }
@@ -188,7 +193,7 @@ fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<Records, Rec
     let mut found = Records { newest: NO_TIMESTAMP, is_numbered: true };
     let mut refused = RefusedRecords::default();
     let mut index = 0;
-    // Compaction needs all records of a batch at once.
+    // Compaction will hold all records of the batch in memory, so check now that they fit.
     let memory = if rules.require_keys { Memory::Whole } else { Memory::Decoder };
     batch.each_record_of_batch(rules.max_decompressed_bytes, memory, |record| {
         if rules.require_keys && !record.has_key {

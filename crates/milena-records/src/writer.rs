@@ -1,4 +1,4 @@
-//! Variable-length integers, as they are written.
+//! Encoding of variable-length integers.
 
 /// Appends a zigzag-encoded `i32`.
 pub(crate) fn put_varint(out: &mut Vec<u8>, value: i32) {
@@ -17,13 +17,13 @@ pub(crate) fn put_varlong(out: &mut Vec<u8>, value: i64) {
     out.push(low);
 }
 
-/// Bytes that [`put_varlong`] takes.
+/// Returns the number of bytes that [`put_varlong`] writes for `value`.
 pub(crate) fn varlong_len(value: i64) -> usize {
     let bits = (u64::BITS - zigzag(value).leading_zeros()).max(1);
     usize::try_from(bits.div_ceil(7)).unwrap_or_default()
 }
 
-/// Bytes that a length takes.
+/// Returns the encoded size of the length prefix `len`, in bytes.
 pub(crate) fn length_len(len: usize) -> usize {
     varlong_len(i64::try_from(len).unwrap_or(i64::MAX))
 }

@@ -1,4 +1,4 @@
-//! What reading takes of memory: nothing where a batch is checked, and never more than a limit says.
+//! Checks that validating a batch allocates nothing, and that decompression stays within its limit.
 
 #[cfg(test)]
 mod tests {
@@ -9,9 +9,9 @@ mod tests {
     };
     use proptest::prelude::*;
 
-    /// What records may decompress to in these tests.
+    /// The decompression limit in these tests, in bytes.
     const LIMIT: usize = 64 * 1024;
-    /// Buffers of codecs, whatever the limit: LZ4 takes two blocks of up to 8 MiB each.
+    /// Allowance for codec buffers, independent of the limit. LZ4 needs 2 blocks of up to 8 MiB each.
     const CODEC_BUFFERS: u64 = 20 << 20;
 
     fn produced(codec: Compression, value: &[u8]) -> Vec<u8> {
@@ -27,7 +27,7 @@ mod tests {
         let rules = ProduceRules::defaults(2000);
         for codec in Compression::ALL {
             let bytes = produced(codec, b"value");
-            // The first checksum finds out what the processor can do.
+            // Warm up, because the first checksum detects the CPU's features.
             validate_produce(&bytes, &rules).unwrap();
             let mut head = [0; HEAD_LEN];
             let info = measure(|| {
@@ -80,7 +80,7 @@ mod tests {
             start in 0_usize..60,
             noise in prop::collection::vec(any::<u8>(), 0..300),
         ) {
-            // A good beginning takes decoders beyond their magic numbers.
+            // Start with valid bytes so that the decoders get past their magic numbers.
             let good = produced(codec, b"some text");
             let records = [&good[HEADER_LEN..HEADER_LEN + start], &noise].concat();
             let batch = with_records(codec, counts, &records);

@@ -1,4 +1,4 @@
-//! Batches and message sets that are nearly right, their checksums often right as well.
+//! Feeds slightly corrupted batches and message sets to the parsers, with and without valid checksums.
 #![allow(missing_docs, clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 use milena_records::{
@@ -22,7 +22,7 @@ fn batch(codec: Compression, transactional: bool) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-/// With a checksum that is right, so that the rest is looked at.
+/// Fixes the length, magic and CRC of a batch, so that the parsers get past those checks.
 fn with_crc(mut bytes: Vec<u8>) -> Vec<u8> {
     if bytes.len() > HEADER_LEN
         && let Ok(length) = i32::try_from(bytes.len() - 12)
@@ -72,7 +72,7 @@ fn batches() {
     });
 }
 
-/// The checksum of a message of magic 0 or 1 covers all behind it.
+/// Fixes the length and CRC of a message with magic 0 or 1. The CRC covers all bytes after it.
 fn with_message_crc(mut bytes: Vec<u8>) -> Vec<u8> {
     if bytes.len() > 26
         && let Ok(length) = i32::try_from(bytes.len() - 12)

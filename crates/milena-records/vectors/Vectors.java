@@ -14,9 +14,9 @@ import org.apache.kafka.common.record.internal.RecordBatch;
 import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /**
- * Writes kafka-4.3.hex, a line "name hex" for every format and codec, with Apache Kafka's own code:
- * {@code java -cp 'libs/*' Vectors.java > kafka-4.3.hex}. With the argument {@code read} it reads such lines from
- * its input instead and prints the records, to see that Kafka reads what we write.
+ * Generates kafka-4.3.hex with Apache Kafka's own code, one line "name hex" per format and codec:
+ * {@code java -cp 'libs/*' Vectors.java > kafka-4.3.hex}. With the argument {@code read}, it instead reads such
+ * lines from standard input and prints their records, to verify that Kafka can read what Milena writes.
  */
 public class Vectors {
     static final Header[] HEADERS = {

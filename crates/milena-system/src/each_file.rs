@@ -1,4 +1,4 @@
-//! Syncs a directory file by file, where no call does it for the whole file system.
+//! Syncs a directory file by file, for file systems that cannot be synced with one call.
 
 use std::{
     fs::{self, File},
@@ -6,12 +6,13 @@ use std::{
     path::Path,
 };
 
-/// Makes all files below a directory durable, one after another.
+/// Recursively syncs every file and directory under `path`.
 pub fn sync_below(path: &Path) -> io::Result<()> {
     for found in fs::read_dir(path)? {
         let found = found?;
         let (kind, name) = (found.file_type()?, found.file_name());
-        // To close the lock's file would give up a lock of `fcntl`. The others belong to the file system or its server.
+        // Closing any descriptor of the lock file would release its `fcntl` lock. The other names belong to
+        // the file system or the storage server.
         if [".lock", "lost+found", ".snapshot", ".zfs"].iter().any(|other| name == *other) {
             continue;
         }
@@ -22,7 +23,7 @@ pub fn sync_below(path: &Path) -> io::Result<()> {
         } else {
             Ok(())
         };
-        // Logs and segments that are deleted go meanwhile.
+        // Logs and segments may be deleted concurrently.
         synced.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     }
     File::open(path)?.sync_all()

@@ -1,5 +1,8 @@
-//! For tests: Linux's calls and their stand-ins in one program, which takes the stand-ins where `MILENA_PORTABLE` is set. So a
-//! broker is tried with both, and compiled once. A name that either of them lacks is not to be had here.
+//! For tests: dispatches each call to the Linux implementation, or to the portable fallback if
+//! `MILENA_PORTABLE` is set.
+//!
+//! One broker binary can then be tested with both. An item is available here only if both implementations
+//! have it.
 
 use std::{
     fs::File,
@@ -15,7 +18,8 @@ use crate::{linux, portable};
 
 static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("MILENA_PORTABLE").is_some());
 
-// An allocator cannot read the environment. The stand-in is the standard library's, and has only to compile.
+// An allocator cannot read the environment, so this always uses the Linux allocator. The fallback is the
+// standard allocator, and only needs to compile.
 pub use linux::Heap;
 const _: portable::Heap = portable::Heap;
 

@@ -1,6 +1,8 @@
-//! What a broker asks of the operating system beyond the standard library. `linux` has the calls that only Linux offers;
-//! `portable` has the same functions for other systems, slower or without effect. The feature `portable` takes those on
-//! Linux, too; with the feature `testing` a program has both, so that they are tried there.
+//! Operating system calls that the broker needs beyond the standard library, for files, sockets and memory.
+//!
+//! The `linux` module uses Linux-specific calls. The `portable` module has the same functions for other Unix
+//! systems, either slower or as no-ops. The `portable` feature selects the fallbacks on Linux too. The
+//! `testing` feature compiles both, so that tests on Linux can cover the fallbacks.
 
 mod each_file;
 #[cfg(all(target_os = "linux", not(feature = "portable"), feature = "testing"))]

@@ -1,4 +1,4 @@
-//! The calls of Linux, each as it is.
+//! The Linux implementation.
 
 mod cgroup;
 mod file_systems;

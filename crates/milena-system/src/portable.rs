@@ -1,4 +1,4 @@
-//! The stand-in: what any Unix has. Where something only saves time or memory, nothing is done.
+//! Fallbacks that work on any Unix. Functions that only save time or memory are no-ops.
 
 use std::{
     fs::{self, File},
@@ -15,45 +15,45 @@ use rustix::{
 
 use crate::each_file::sync_below;
 
-/// Most bytes of a file that are copied for a socket at a time.
+/// Maximum number of bytes to copy from a file to a socket per call.
 const PIECE: usize = 64 * 1024;
 
-/// What the system calls the id of its boot.
+/// The sysctl name of the boot ID.
 const BOOT: &str = if cfg!(target_os = "linux") { "kernel.random.boot_id" } else { "kern.bootsessionuuid" };
 
-/// What is in a directory that is being listed.
+/// An entry of the directory that is being listed.
 pub struct DirEntry<'a> {
     name: &'a str,
     found: &'a fs::DirEntry,
 }
 
 impl DirEntry<'_> {
-    /// Its name there; empty where that is no text.
+    /// Returns the file name, or an empty string if it is not UTF-8.
     pub fn name(&self) -> &str {
         self.name
     }
 
-    /// Its length in bytes.
+    /// Returns the file size in bytes.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Returns the file system's error.
     pub fn size(&self) -> io::Result<u64> {
         self.found.metadata().map(|found| found.len())
     }
 
-    /// Whether it is a directory; a link to one is none.
+    /// Returns whether the entry is a directory. Does not follow symbolic links.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Returns the file system's error.
     pub fn is_dir(&self) -> io::Result<bool> {
         self.found.file_type().map(|found| found.is_dir())
     }
 }
 
-/// Shows each entry of a directory.
+/// Calls `each` for every entry of a directory.
 ///
 /// # Errors
-/// The first one ends it.
+/// Stops at the first error and returns it.
 pub fn list_dir(path: &Path, mut each: impl FnMut(&DirEntry<'_>) -> io::Result<()>) -> io::Result<()> {
     fs::read_dir(path)?.try_for_each(|found| {
         let found = found?;
@@ -61,55 +61,59 @@ pub fn list_dir(path: &Path, mut each: impl FnMut(&DirEntry<'_>) -> io::Result<(
     })
 }
 
-/// Takes no disk space ahead: each write finds its own.
+/// Does not preallocate disk space. Each write allocates its own.
 ///
 /// # Errors
-/// Always.
+/// Always returns `OPNOTSUPP`.
 pub fn allocate(_: &File, _: u64, _: u64) -> Result<(), Errno> {
     Err(Errno::OPNOTSUPP)
 }
 
-/// The system cannot tell whether that byte is in memory: yes.
+/// Returns `true`, because page cache residency cannot be queried.
 pub fn is_in_memory(_: &File, _: u64) -> bool {
     true
 }
 
-/// Leaves it to the next read.
+/// Does nothing. The next read loads the data.
 pub fn read_ahead(_: &File, _: u64, _: usize) {}
 
-/// Leaves what memory has of the file.
+/// Does nothing. The file stays in the page cache.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn drop_cache(_: &File) -> Result<(), Errno> {
     Ok(())
 }
 
-/// Makes all files below a directory durable, one after another: elsewhere a call that syncs everything need not wait.
+/// Syncs every file under `path` individually, because outside Linux a call that syncs everything may return
+/// before it is done.
 ///
 /// # Errors
-/// What the file system says.
+/// Returns the file system's error.
 pub fn sync_file_system(_: &File, path: &Path) -> io::Result<()> {
     sync_below(path)
 }
 
-/// Whether [`sync_file_system`] tells of writes that were lost: not of those before it opened the file.
+/// Returns `false`, because [`sync_file_system`] does not report writes that failed before it opened the
+/// file.
 pub fn syncs_tell_of_lost_writes(_: &File) -> bool {
     false
 }
 
-/// The system does not tell a subvolume from its snapshots.
+/// Returns 0, because a subvolume cannot be distinguished from its snapshots.
 pub fn subvolume_id(_: &File) -> u64 {
     0
 }
 
-/// Locks a file until it is closed, against Java's locks and against this call, also in this process.
+/// Locks a file until it is closed. The lock conflicts with Java's file locks and with other calls of this
+/// function, even in the same process.
 ///
 /// # Errors
-/// `WOULDBLOCK` or `ACCESS` where another has the lock; what the file system says.
+/// Returns `WOULDBLOCK` or `ACCESS` if the file is already locked, or the file system's error.
 pub fn lock_file(file: &File) -> Result<(), Errno> {
     flock(file, FlockOperation::NonBlockingLockExclusive)?;
-    // Java takes the other kind. Linux alone keeps the two apart: elsewhere the second would be refused for the first.
+    // Java uses `fcntl` locks. Only Linux treats them as independent of `flock`; elsewhere the second lock
+    // would conflict with the first.
     if cfg!(target_os = "linux") {
         fcntl_lock(file, FlockOperation::NonBlockingLockExclusive)
     } else {
@@ -117,55 +121,57 @@ pub fn lock_file(file: &File) -> Result<(), Errno> {
     }
 }
 
-/// Gives up the lock of [`lock_file`], for all copies of the descriptor. Java's kind goes when this process closes one.
+/// Releases the lock from [`lock_file`] for all duplicates of the descriptor. The `fcntl` lock is released
+/// when this process closes any descriptor of the file.
 pub fn unlock_file(file: &File) {
     let _ = flock(file, FlockOperation::Unlock);
 }
 
-/// Leaves it to the system when it writes.
+/// Does not start writeback. The kernel decides when to write.
 ///
 /// # Errors
-/// Always.
+/// Always returns `OPNOTSUPP`.
 pub fn start_write_back(_: &File, _: u64, _: u64) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }
 
-/// Waits for nothing, as nothing is started.
+/// Does not wait, because writeback is never started.
 ///
 /// # Errors
-/// Always.
+/// Always returns `OPNOTSUPP`.
 pub fn wait_for_write_back(_: &File, _: u64, _: u64) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }
 
-/// The id of the machine's boot; empty where the system does not say.
+/// Returns the kernel's boot ID, or an empty string if it is unavailable.
 pub fn boot_id() -> String {
     ask_system(BOOT).unwrap_or_default()
 }
 
-/// The system does not tell one mounting of a file system from the next.
+/// Returns an empty string, because successive mounts of a file system cannot be distinguished.
 pub fn mount_id(_: &File) -> String {
     String::new()
 }
 
-/// The system does not say where an open file lies.
+/// Returns `None`, because the path of an open file cannot be queried.
 pub fn path_of(_: &File) -> Option<PathBuf> {
     None
 }
 
-/// Sends memory.
+/// Sends `slices` with a vectored write.
 ///
 /// # Errors
-/// What the socket says, `WouldBlock` where it takes nothing now.
+/// Returns `WouldBlock` if the socket's buffer is full, or the socket's error.
 pub fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>], _more: bool) -> io::Result<usize> {
-    // The standard library has the process ignore the signal of a connection that is closed.
+    // `MSG_NOSIGNAL` is not needed, because the Rust runtime ignores `SIGPIPE`.
     Ok(rustix::io::writev(socket, slices)?)
 }
 
-/// Sends a part of a file by way of memory. 0 where the file ends before it.
+/// Sends a range of a file by copying it through a buffer. Returns the number of bytes sent, or 0 if the file
+/// ends before the range.
 ///
 /// # Errors
-/// What the socket or the file says, `WouldBlock` where the socket takes nothing now.
+/// Returns `WouldBlock` if the socket's buffer is full, or an error from the socket or the file.
 pub fn send_file(socket: impl AsFd, file: &File, position: u64, len: usize) -> io::Result<usize> {
     let mut piece = vec![0; len.min(PIECE)];
     let read = file.read_at(&mut piece, position)?;
@@ -173,65 +179,65 @@ pub fn send_file(socket: impl AsFd, file: &File, position: u64, len: usize) -> i
     if piece.is_empty() { Ok(0) } else { Ok(rustix::io::write(socket, &piece)?) }
 }
 
-/// Sends packets as they come, full or not.
+/// Does nothing and returns `false`. Partial packets are not held back.
 pub fn hold_partial_packets(_: impl AsFd, _hold: bool) -> bool {
     false
 }
 
-/// Leaves the system's own way.
+/// Does nothing. The default congestion control algorithm applies.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn set_congestion_control(_: impl AsFd, _name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Leaves it to the size of the send buffer.
+/// Does nothing. Only the send buffer size limits unsent bytes.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn set_unsent_limit(_: &impl AsFd, _bytes: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the reader woken for each packet.
+/// Does nothing. The reader is woken for every packet.
 pub fn wake_reader_at(_: impl AsFd, _bytes: usize) {}
 
 pub use std::alloc::System as Heap;
 
-/// Leaves the allocator as it is.
+/// Does nothing. The allocator keeps its defaults.
 pub fn share_heaps() {}
 
-/// Leaves the allocator as it is.
+/// Does nothing. The allocator keeps its defaults.
 pub fn fit_heaps(_limit: usize) {}
 
-/// None: there are no control groups.
+/// Returns `None`, because there are no cgroups.
 pub fn memory_limit() -> Option<usize> {
     None
 }
 
-/// Bytes that the machine has; none where it does not say.
+/// Returns the machine's total memory in bytes, or `None` if it is unknown.
 pub fn available_memory() -> Option<usize> {
     ask_system("hw.memsize")?.parse().ok()
 }
 
-/// One of the numbers and names that BSD systems and Linux keep of themselves.
+/// Reads a kernel parameter with the `sysctl` command.
 fn ask_system(name: &str) -> Option<String> {
     let asked = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
     let said = String::from_utf8(asked.stdout).ok()?;
     asked.status.success().then(|| said.trim().to_owned())
 }
 
-/// A thread of this process, about which others ask.
+/// A handle through which other threads can query the state of a thread.
 pub struct Thread;
 
 impl Thread {
-    /// The one that calls this.
+    /// Returns a handle for the calling thread.
     pub fn current() -> Thread {
         Thread
     }
 
-    /// Whether it waits for something else than a processor: where the system does not say, this is taken to be so.
+    /// Returns `true`, because the state cannot be queried and the thread is assumed to be blocked.
     pub fn is_waiting(&self) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! What holds on every system.
+//! Tests that apply to both implementations.
 
 use std::{
     fs::{self, File},
@@ -8,7 +8,7 @@ use std::{
 
 use super::*;
 
-/// A connection's two ends.
+/// Returns both ends of a loopback connection.
 fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -25,7 +25,7 @@ fn memory_and_files_are_sent_in_their_order() {
     assert!(!hold_partial_packets(&server, true) || hold_partial_packets(&server, false));
     assert_eq!(send_slices(&server, &[IoSlice::new(b"he"), IoSlice::new(b"ad")], true).unwrap(), 4);
     assert_eq!(send_file(&server, &file, 3, 4).unwrap(), 4);
-    assert_eq!(send_file(&server, &file, 10, 4).unwrap(), 0, "the file ends there");
+    assert_eq!(send_file(&server, &file, 10, 4).unwrap(), 0, "the position is at the end of the file");
     drop(server);
     let mut got = String::new();
     client.read_to_string(&mut got).unwrap();

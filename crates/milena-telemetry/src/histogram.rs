@@ -1,4 +1,5 @@
-//! A histogram that takes no lock. That of `prometheus-client` takes one, which all connections would share.
+//! A lock-free histogram. The histogram in `prometheus-client` takes a lock, which all connections would
+//! contend for.
 
 use std::{
     fmt,
@@ -14,13 +15,13 @@ use prometheus_client::{
     metrics::{MetricType, TypedMetric},
 };
 
-/// Upper bounds of the buckets: from a write to the page cache to a rebalance.
+/// Upper bounds of the buckets in microseconds. They range from a page cache write to a rebalance.
 const BOUNDS_MICROS: [u32; 13] = [
     30, 100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000, 1_000_000, 3_000_000, 10_000_000,
     30_000_000,
 ];
 
-/// How long something took, each time. A clone counts into the same buckets.
+/// A histogram of durations. Clones share the same buckets.
 #[derive(Clone, Debug, Default)]
 pub struct TimeHistogram(Arc<Buckets>);
 
@@ -31,7 +32,7 @@ struct Buckets {
 }
 
 impl TimeHistogram {
-    /// Counts one more time, by two additions.
+    /// Records a duration, at the cost of 2 atomic additions.
     #[inline]
     pub fn observe(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! What this process logs, by module: the levels of its start, and on top of them those that were set since.
+//! Per-module log levels: the startup levels, and overrides that are set at run time.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,17 @@ use tracing_subscriber::{
     reload,
 };
 
-/// Levels by path of a module, which hold for the modules in it, too. The empty path is the root.
+/// Log levels by module path. A level also applies to submodules, and the empty path is the root.
 pub type Levels = BTreeMap<String, LevelFilter>;
 
 /// Pairs of a logger name that users may configure and the path of the module that it stands for.
 pub type Aliases = &'static [(&'static str, &'static str)];
 
-/// The client of the API server tells every failed attempt; its caller says what matters of it, once.
+/// Modules that are silenced by default. The Kubernetes client logs every failed attempt, whereas its callers
+/// log the outcome once.
 const QUIET_MODULES: [&str; 2] = ["kube_client", "kube_runtime"];
 
-/// A process has one subscriber, and so one filter.
+/// The global filter. A process has one subscriber and therefore one filter.
 static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
 
 struct Filter {
@@ -50,17 +51,18 @@ pub fn expand(given: &Levels, aliases: Aliases) -> Levels {
     levels
 }
 
-/// Reads levels as in `info,milena_broker::api=debug`.
+/// Parses a list of levels such as `info,milena_broker::api=debug`.
 ///
 /// # Errors
-/// A level is not known.
+/// Fails if a level is unknown.
 pub fn parse(text: &str) -> Result<Levels, ParseError> {
     let targets: Targets = text.replace(char::is_whitespace, "").parse()?;
     let root = targets.default_level().map(|level| (String::new(), level));
     Ok(root.into_iter().chain(targets).collect())
 }
 
-/// The filter for this process's subscriber. An event that is not wanted costs no more than with one that cannot change.
+/// Creates the filter layer for this process's subscriber. A disabled event costs no more than with a static
+/// filter.
 pub fn filter(levels: Levels) -> reload::Layer<Targets, Registry> {
     filter_with_aliases(levels, &[])
 }
@@ -74,21 +76,21 @@ pub fn filter_with_aliases(levels: Levels, aliases: Aliases) -> reload::Layer<Ta
     layer
 }
 
-/// Changes the levels that were set since the start. A module that is taken out has the level of the start again.
+/// Edits the runtime overrides. A module whose override is removed returns to its startup level.
 pub fn change(edit: impl FnOnce(&mut Levels)) {
     if let Some(filter) = FILTER.lock().as_mut() {
         edit(&mut filter.set_since);
-        // Fails only where the subscriber is gone.
+        // This fails only if the subscriber has been dropped.
         let _ = filter.handle.reload(filter.in_force().into_iter().collect::<Targets>());
     }
 }
 
-/// The levels that count now.
+/// Returns the effective levels.
 pub fn in_force() -> Levels {
     FILTER.lock().as_ref().map(Filter::in_force).unwrap_or_default()
 }
 
-/// The level of a module: its own, or that of the nearest one around it.
+/// Returns the level of `module`, or else of its nearest ancestor that has one.
 pub fn level_of(levels: &Levels, module: &str) -> LevelFilter {
     levels
         .iter()

@@ -1,4 +1,5 @@
-//! What operator and brokers tell of themselves: log levels that change while they run, and histograms of time.
+//! Telemetry shared by the operator and brokers: log levels that can be changed at run time ([`levels`]), and
+//! a lock-free latency histogram ([`TimeHistogram`]).
 
 mod histogram;
 pub mod levels;

@@ -1,6 +1,6 @@
-//! Memory that is used again and again without being cleared.
+//! A reusable byte buffer that is not zeroed between uses.
 
-/// Bytes, and room behind them.
+/// A byte buffer with a filled part, followed by spare space.
 #[derive(Debug, Default)]
 pub struct Buffer {
     memory: Vec<u8>,
@@ -8,17 +8,17 @@ pub struct Buffer {
 }
 
 impl Buffer {
-    /// What it holds.
+    /// Returns the filled part.
     pub fn filled(&self) -> &[u8] {
         self.memory.get(..self.filled).unwrap_or_default()
     }
 
-    /// The same, to be worked on in place.
+    /// Returns the filled part for in-place modification.
     pub fn filled_mut(&mut self) -> &mut [u8] {
         self.memory.get_mut(..self.filled).unwrap_or_default()
     }
 
-    /// Room for so many bytes at least, behind what it holds; what is in there means nothing.
+    /// Returns at least `bytes` bytes of spare space after the filled part. Its contents are unspecified.
     pub fn room(&mut self, bytes: usize) -> &mut [u8] {
         let wanted = self.filled.saturating_add(bytes);
         if self.memory.len() < wanted {
@@ -27,12 +27,12 @@ impl Buffer {
         self.memory.get_mut(self.filled..).unwrap_or_default()
     }
 
-    /// So many bytes of the room have been filled.
+    /// Marks the next `bytes` bytes of spare space as filled.
     pub fn advance(&mut self, bytes: usize) {
         self.filled = self.filled.saturating_add(bytes).min(self.memory.len());
     }
 
-    /// Adds a copy of these bytes.
+    /// Appends a copy of `bytes`.
     pub fn extend(&mut self, bytes: &[u8]) {
         if let Some(room) = self.room(bytes.len()).get_mut(..bytes.len()) {
             room.copy_from_slice(bytes);
@@ -40,7 +40,7 @@ impl Buffer {
         self.advance(bytes.len());
     }
 
-    /// Holds nothing from now on, and keeps its memory.
+    /// Empties the buffer and keeps its allocation.
     pub fn clear(&mut self) {
         self.filled = 0;
     }

@@ -1,4 +1,4 @@
-//! Which certificates of clients are taken: those that webpki takes, and some that Kafka takes besides.
+//! Verifies client certificates. Accepts those that webpki accepts, plus some that only Kafka accepts.
 
 use std::sync::Arc;
 
@@ -14,28 +14,29 @@ use rustls::{
     },
 };
 
-/// Checks the certificates of clients.
+/// A verifier for client certificates.
 #[derive(Debug)]
 pub struct Clients {
-    /// Takes what an authority has signed; none where only single clients are trusted.
+    /// Verifier for CA-signed certificates. `None` if only individual client certificates are trusted.
     webpki: Option<Arc<dyn ClientCertVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
-    /// The names of all that is trusted: clients choose a certificate by them.
+    /// Subjects of all trusted certificates. Clients use them to select a certificate.
     names: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// Whether a client without a certificate is refused.
+    /// Whether a client without a certificate is rejected.
     pub is_mandatory: bool,
 }
 
 impl Clients {
-    /// Takes clients by these certificates, which have to be in `roots`, too.
+    /// Creates a verifier that trusts the `trusted` certificates, which must also be in `roots`.
     pub fn new(
         trusted: Vec<CertificateDer<'static>>,
         roots: &RootCertStore,
         provider: Arc<CryptoProvider>,
     ) -> Result<Clients, VerifierBuilderError> {
         let (names, algorithms) = (roots.subjects(), provider.signature_verification_algorithms);
-        // Webpki would take what any of them has signed: a client could make others.
+        // Give webpki only the CAs. It treats every root as an issuer, so a trusted client could otherwise
+        // sign certificates for others.
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(trusted.iter().filter(|one| is_authority(one)).cloned());
         let webpki = if authorities.is_empty() {

@@ -1,4 +1,4 @@
-//! What sessions are made from: certificates and keys in PEM, as files and Secrets have them.
+//! Builds TLS configs from PEM certificates and keys, as found in files and Secrets.
 
 use std::sync::Arc;
 
@@ -14,37 +14,37 @@ use thiserror::Error;
 
 use crate::clients::Clients;
 
-/// Why certificates and keys cannot be used.
+/// An error from building a TLS config.
 #[derive(Debug, Error)]
 pub enum Unusable {
-    /// A part is not PEM, or empty.
+    /// A certificate or key is missing or is not valid PEM.
     #[error(transparent)]
     Pem(#[from] NotPem),
-    /// A certificate of an authority cannot be used.
-    #[error("the certificate of an authority cannot be used: {0}")]
+    /// A CA certificate is invalid.
+    #[error("invalid CA certificate: {0}")]
     Authority(rustls::Error),
-    /// Nothing can be checked against these authorities.
-    #[error("the clients' authorities cannot be used: {0}")]
+    /// No client verifier can be built from the CA certificates.
+    #[error("invalid client CA certificates: {0}")]
     Authorities(VerifierBuilderError),
-    /// Key and certificate do not belong together, for example.
-    #[error("certificate and key cannot be used: {0}")]
+    /// The certificate and key are unusable, for example because they do not match.
+    #[error("invalid certificate and key: {0}")]
     Pair(rustls::Error),
 }
 
-/// The cryptography of all sessions.
+/// Returns the crypto provider for all sessions.
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
-    // As safe as with longer keys, and a quarter less work for each byte.
+    // Prefer AES-128-GCM, which is as secure in practice as longer keys and takes 25% less CPU per byte.
     let is_short = |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).contains("AES_128_GCM");
     provider.cipher_suites.sort_by_key(|suite| !is_short(suite));
     Arc::new(provider)
 }
 
-/// A server's side: it shows that certificate chain, and where authorities are given, lets only clients in that have a
-/// certificate of one of them.
+/// Builds a server config that presents the chain in `certificates`. If `client_authorities` is set, clients
+/// must present a certificate that is trusted by those CA certificates.
 ///
 /// # Errors
-/// Which part cannot be used, and why.
+/// Fails if a certificate or the key is invalid.
 pub fn server_config(
     certificates: &[u8],
     key: &[u8],
@@ -53,10 +53,10 @@ pub fn server_config(
     build_server_config(certificates, key, client_authorities, true)
 }
 
-/// As [`server_config`], but clients without a certificate are let in, too.
+/// Like [`server_config`], but also accepts clients without a certificate.
 ///
 /// # Errors
-/// Which part cannot be used, and why.
+/// Fails if a certificate or the key is invalid.
 pub fn server_config_for_all(
     certificates: &[u8],
     key: &[u8],
@@ -89,21 +89,22 @@ fn build_server_config(
     let mut config = builder.with_cert_resolver(Arc::new(pair));
     config.ignore_client_order = true;
     if client_authorities.is_some() {
-        // Each connection shows its certificate anew: one that has ended lets nobody in.
+        // Disable session resumption, so that every connection presents its certificate and an expired
+        // certificate is rejected.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     } else {
-        // What a client needs to come back without a whole handshake stays with the client.
+        // Use session tickets, so that the server stores no resumption state.
         config.ticketer = ring::Ticketer::new().map_err(Unusable::Pair)?;
         config.send_tls13_tickets = 1;
     }
     Ok(Arc::new(config))
 }
 
-/// A client's side: it trusts servers with a certificate of these authorities.
+/// Builds a client config that trusts the CA certificates in `authorities`.
 ///
 /// # Errors
-/// Which part cannot be used, and why.
+/// Fails if there is no certificate or a certificate is invalid.
 pub fn client_config(authorities: &[u8]) -> Result<Arc<ClientConfig>, Unusable> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])
@@ -111,18 +112,18 @@ pub fn client_config(authorities: &[u8]) -> Result<Arc<ClientConfig>, Unusable> 
     Ok(Arc::new(builder.with_root_certificates(read_authorities(authorities)?).with_no_client_auth()))
 }
 
-/// The certificates in a text of PEM.
+/// Parses the certificates in PEM text.
 ///
 /// # Errors
-/// It has none, or one that cannot be read.
+/// Fails if there is no certificate or a certificate cannot be parsed.
 pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     Ok(milena_certificates::read_certificates(text)?)
 }
 
-/// The same as authorities, which others are checked against.
+/// Parses the CA certificates in PEM text into a root store.
 ///
 /// # Errors
-/// It has none, or one that cannot be used.
+/// Fails if there is no certificate or a certificate is invalid.
 pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, Unusable> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(text)? {

@@ -1,4 +1,8 @@
-//! TLS as bytes in and bytes out: sessions, certificates, what both are made from. Pure: it knows no socket.
+//! Sans-I/O TLS, built on rustls.
+//!
+//! A [`Session`] turns received bytes into plaintext and plaintext into bytes to send. It never touches a
+//! socket, and the caller owns all I/O buffers. The [`config`] module builds client and server configs from
+//! PEM certificates and keys.
 
 mod buffer;
 mod clients;

@@ -1,4 +1,4 @@
-//! One end of an encrypted connection.
+//! One end of a TLS session.
 
 use std::{fmt, sync::Arc};
 
@@ -14,18 +14,18 @@ use rustls::{
 
 use crate::Buffer;
 
-/// Bytes before the content of a record: its type, a version and its length.
+/// Size of a TLS record header in bytes: content type, version and length.
 pub const HEADER: usize = 5;
-/// Most bytes of clear text that a record holds.
+/// Maximum plaintext size of a TLS record, in bytes.
 pub const RECORD: usize = 16 * 1024;
-/// A record is at most so much longer than what it holds.
+/// Upper bound on the number of bytes that a record adds to its plaintext.
 pub const OVERHEAD: usize = 64;
 
-/// One end of an encrypted connection: it takes what has arrived, and hands out what is to be sent.
+/// One end of a TLS session. It consumes received bytes and produces the bytes to send.
 pub struct Session {
     end: End,
     peer_closed: bool,
-    /// Something was wrong with what had arrived.
+    /// Whether the received data caused a fatal error.
     is_broken: bool,
 }
 
@@ -34,41 +34,41 @@ enum End {
     Client(Box<UnbufferedClientConnection>),
 }
 
-/// How far a session is.
+/// The state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The other side has to say more before anything can be encrypted.
+    /// The handshake is in progress, so no application data can be sent yet.
     Handshake,
-    /// Both sides may send.
+    /// Both sides may send application data.
     Open,
-    /// The other side has said that it sends nothing more.
+    /// The peer has sent `close_notify`.
     Closed,
 }
 
-/// What became of bytes that had arrived.
+/// The result of [`Session::receive`].
 #[derive(Debug)]
 pub struct Received {
-    /// So many of them are done with; the others have to be shown again, with those that arrive after them.
+    /// Number of input bytes consumed. The rest must be passed again, followed by any new bytes.
     pub used: usize,
-    /// How far the session is, or what is wrong with them: then the session is at its end.
+    /// The new state, or the error that ended the session.
     pub state: Result<State, Error>,
 }
 
-/// What an open session is to encrypt.
+/// Something to encrypt in an open session.
 #[derive(Clone, Copy)]
 enum Say<'a> {
     Data(&'a [u8]),
-    /// Nothing more follows.
+    /// A `close_notify` alert.
     Goodbye,
 }
 
-/// What is next.
+/// The outcome of one step of the state machine.
 enum Next {
-    /// There is more to do with the same bytes.
+    /// Another step is needed with the same input.
     Again,
-    /// The other side has said that it sends nothing more.
+    /// The peer has sent `close_notify`.
     PeerClosed,
-    /// What was to be said is encrypted.
+    /// The outgoing message has been encrypted.
     Said,
     Waits(State),
 }
@@ -83,27 +83,27 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// The end that was connected to.
+    /// Creates the server side of a session.
     ///
     /// # Errors
-    /// The configuration does not hold together.
+    /// Fails if the config is inconsistent.
     pub fn server(config: Arc<ServerConfig>) -> Result<Session, Error> {
         let end = End::Server(Box::new(UnbufferedServerConnection::new(config)?));
         Ok(Session { end, peer_closed: false, is_broken: false })
     }
 
-    /// The end that connects, to a server that has to prove that it is called so. It speaks first: an empty
-    /// [`Session::receive`] says what.
+    /// Creates the client side of a session, which verifies the name `server`. Call [`Session::receive`] with
+    /// empty input to get the ClientHello.
     ///
     /// # Errors
-    /// The configuration does not hold together.
+    /// Fails if the config is inconsistent.
     pub fn client(config: Arc<ClientConfig>, server: ServerName<'static>) -> Result<Session, Error> {
         let end = End::Client(Box::new(UnbufferedClientConnection::new(config, server)?));
         Ok(Session { end, peer_closed: false, is_broken: false })
     }
 
-    /// The certificates that the other side has shown, its own first; none before the handshake has ended, or where it
-    /// was not asked for any.
+    /// Returns the peer's certificate chain, leaf first. It is empty before the handshake completes, or if no
+    /// certificate was requested.
     pub fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         let certificates = match &self.end {
             End::Server(end) => end.peer_certificates(),
@@ -112,7 +112,7 @@ impl Session {
         certificates.unwrap_or_default()
     }
 
-    /// Works through what has arrived, in place. What it says in clear text goes to `plain`, what is to be answered to
+    /// Decrypts `incoming` in place. Passes plaintext to `plain`, and appends any TLS messages to send to
     /// `outgoing`.
     pub fn receive(
         &mut self,
@@ -133,8 +133,8 @@ impl Session {
                     return Received { used, state: Ok(state) };
                 }
                 Err(error) => {
-                    // An alert, if there is one, is next and tells the other side. The same bytes are shown again: rustls has noted
-                    // where in them its messages lie.
+                    // Take one more step to emit the alert for the peer, if there is one. Pass the same
+                    // bytes, because rustls remembers the positions of messages in them.
                     let left = incoming.get_mut(used..).unwrap_or_default();
                     let _ = self.step(left, &mut |_| {}, outgoing, None);
                     self.is_broken = true;
@@ -144,23 +144,25 @@ impl Session {
         }
     }
 
-    /// Encrypts these bytes into `outgoing`. `held`: what the last [`Session::receive`] was not done with.
+    /// Encrypts `plain` into `outgoing`. `held` is the input that the last [`Session::receive`] did not
+    /// consume.
     ///
     /// # Errors
-    /// The handshake has not ended, or the session has.
+    /// Fails if the handshake is incomplete or the session has ended.
     pub fn send(&mut self, held: &mut [u8], plain: &[u8], outgoing: &mut Buffer) -> Result<(), Error> {
         self.say(held, Say::Data(plain), outgoing)
     }
 
-    /// Tells the other side that nothing more is sent. `held`: as for [`Session::send`].
+    /// Appends a `close_notify` alert to `outgoing`. `held` is the same as for [`Session::send`].
     ///
     /// # Errors
-    /// The handshake has not ended, or the session has.
+    /// Fails if the handshake is incomplete or the session has ended.
     pub fn close(&mut self, held: &mut [u8], outgoing: &mut Buffer) -> Result<(), Error> {
         self.say(held, Say::Goodbye, outgoing)
     }
 
-    /// Nothing new is read in `held`, but rustls has to find a message there of which only a part has arrived.
+    /// Encrypts `what` into `outgoing`. Nothing new is read from `held`, but rustls expects to find any
+    /// partially received message there.
     fn say(&mut self, held: &mut [u8], what: Say<'_>, outgoing: &mut Buffer) -> Result<(), Error> {
         if self.is_broken {
             return Err(Error::General("the session has ended".to_owned()));
@@ -175,8 +177,8 @@ impl Session {
         }
     }
 
-    /// Does one thing: with the bytes that have arrived, or with what is to be said. How many bytes are done with, and what
-    /// is next.
+    /// Advances the state machine by one step, either processing input or encrypting `say`. Returns the
+    /// number of input bytes consumed and the outcome.
     fn step(
         &mut self,
         incoming: &mut [u8],
@@ -216,7 +218,7 @@ fn handle<Data>(
             encoded.map(|()| Next::Again)
         }
         ConnectionState::TransmitTlsData(data) => {
-            // It lies in `outgoing`, in its order.
+            // The data is already in `outgoing`, in order.
             data.done();
             Ok(Next::Again)
         }
@@ -227,8 +229,8 @@ fn handle<Data>(
         ConnectionState::BlockedHandshake => Ok(Next::Waits(State::Handshake)),
         ConnectionState::PeerClosed => Ok(Next::PeerClosed),
         ConnectionState::Closed => Ok(Next::Waits(State::Closed)),
-        // Early data is never asked for.
-        _ => Err(Error::General("an unexpected state of TLS".to_owned())),
+        // The remaining state is early data, which is never enabled.
+        _ => Err(Error::General("unexpected TLS connection state".to_owned())),
     });
     (discard, next)
 }
@@ -254,7 +256,8 @@ fn encrypt<Data>(
     })
 }
 
-/// Has `write` fill the room behind what `outgoing` holds: once more where it says that it needs more.
+/// Appends to `outgoing` by calling `write` with at least `room` bytes of spare space. Retries once if
+/// `write` asks for more.
 fn into_room(
     outgoing: &mut Buffer,
     room: usize,
@@ -268,7 +271,8 @@ fn into_room(
     Ok(())
 }
 
-/// Length of the record that begins with these bytes, its header included; none where they do not tell yet.
+/// Returns the length, including the header, of the record that starts with `bytes`. Returns `None` if the
+/// header is incomplete.
 pub fn record_length(bytes: &[u8]) -> Option<usize> {
     let length = bytes.first_chunk::<HEADER>()?;
     Some(HEADER + usize::from(u16::from_be_bytes([length[3], length[4]])))

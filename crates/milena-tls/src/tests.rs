@@ -1,4 +1,4 @@
-//! Two sessions that speak with each other, whatever pieces their bytes arrive in.
+//! Tests a client and a server session against each other, with arbitrary fragmentation.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use rustls::{
 
 use super::*;
 
-/// Both ends of a session, before anything was said.
+/// Returns a client and a server session before the handshake.
 fn ends(version: &'static SupportedProtocolVersion) -> (Session, Session) {
     ends_with_records(version, None)
 }
 
-/// The same, where the server's records are no longer than that.
+/// Like [`ends`], but limits the server's record size to `longest`.
 fn ends_with_records(
     version: &'static SupportedProtocolVersion,
     longest: Option<usize>,
@@ -43,7 +43,7 @@ fn ends_with_records(
     (Session::client(Arc::new(client), name).unwrap(), Session::server(Arc::new(server)).unwrap())
 }
 
-/// One end, what is on its way to it, and what it was told.
+/// A session with its in-flight input and the plaintext that it has received.
 struct End {
     session: Session,
     arrives: Vec<u8>,
@@ -57,7 +57,7 @@ impl End {
         End { session, arrives: Vec::new(), shown: 0, told: Vec::new(), state: State::Handshake }
     }
 
-    /// So many more bytes arrive; answers what it sends.
+    /// Delivers `bytes` more bytes to the session and returns its output.
     fn take(&mut self, bytes: usize) -> Buffer {
         let mut answer = Buffer::default();
         self.shown = (self.shown + bytes).min(self.arrives.len());
@@ -77,7 +77,7 @@ impl End {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// What one side says, in any pieces, is what the other is told, in whatever pieces it arrives.
+    /// Each side receives exactly what the other sent, however the data is fragmented.
     #[test]
     fn every_byte_arrives_in_its_order(
         old in any::<bool>(),
@@ -114,7 +114,7 @@ proptest! {
     }
 }
 
-/// A client and a server that are through with their handshake.
+/// Returns a client and a server that have completed the handshake.
 fn opened() -> [End; 2] {
     let (client, server) = ends(&TLS13);
     let mut ends = [End::new(client), End::new(server)];
@@ -148,7 +148,8 @@ fn a_changed_byte_ends_the_session_and_the_other_side_is_told() {
     client.session.send(&mut [], b"acks=all", &mut sent).unwrap();
     sent.filled_mut()[9] ^= 1;
     let mut alert = Buffer::default();
-    let received = server.session.receive(sent.filled_mut(), |_| panic!("it was taken"), &mut alert);
+    let received =
+        server.session.receive(sent.filled_mut(), |_| panic!("tampered data was accepted"), &mut alert);
     assert_eq!(received.state, Err(rustls::Error::DecryptError));
     let heard = client.session.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
     assert!(matches!(heard.state, Err(rustls::Error::AlertReceived(_))), "{:?}", heard.state);
@@ -160,7 +161,7 @@ fn a_server_that_is_not_believed_is_told_so() {
     let [mut hello, mut flight, mut alert] = [(); 3].map(|()| Buffer::default());
     client.receive(&mut [], |_| {}, &mut hello);
     server.receive(hello.filled_mut(), |_| {}, &mut flight);
-    // Behind the certificate there are more messages.
+    // More handshake messages follow the certificate.
     let refused = client.receive(flight.filled_mut(), |_| {}, &mut alert);
     assert!(matches!(refused.state, Err(rustls::Error::InvalidCertificate(_))), "{refused:?}");
     let told = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
@@ -174,7 +175,7 @@ fn records_are_sent_while_a_message_of_the_session_has_arrived_in_part() {
     server.arrives.extend_from_slice(client.take(0).filled());
     client.arrives.extend_from_slice(server.take(usize::MAX / 2).filled());
     server.arrives.extend_from_slice(client.take(usize::MAX / 2).filled());
-    // A ticket to resume the session, in several records.
+    // A session ticket that spans several records.
     let ticket = server.take(usize::MAX / 2);
     client.arrives.extend_from_slice(ticket.filled());
     client.take(record_length(ticket.filled()).unwrap());

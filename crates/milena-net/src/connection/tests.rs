@@ -1,4 +1,4 @@
-//! Encrypted connections keep what plain ones promise.
+//! Checks that encrypted connections behave like plaintext connections.
 
 use std::{fs::File, io::Write as _, sync::atomic::AtomicU64};
 
@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use super::*;
 use crate::testing::{encrypted_pair, pair};
 
-/// Bytes that tell where they belong.
+/// Returns bytes whose values depend on their position.
 fn bytes(length: usize) -> Vec<u8> {
     (0..length).map(|at| u8::try_from(at % 251).unwrap()).collect()
 }
@@ -26,7 +26,7 @@ async fn write(connection: &Connection, mut bytes: &[u8], pieces: &[usize]) {
             Ok(written) => bytes = &bytes[written..],
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 connection.writable().await.unwrap();
-                // The same bytes again, as the method asks for.
+                // After `WouldBlock`, the same bytes must be passed again.
                 connection.write_all(&mut [IoSlice::new(piece)]).await.unwrap();
                 bytes = &bytes[piece.len()..];
             }
@@ -62,7 +62,7 @@ fn whatever_is_written_is_read_however_both_are_cut() {
             let (one, other) = encrypted_pair().await;
             let (mut there, mut back) = (bytes(there), bytes(back));
             if small {
-                // Writers have to wait in the middle of what they encrypted, and that takes time.
+                // Force writers to block partway through encrypted data. This is slow, so send less.
                 SockRef::from(&one.tcp).set_send_buffer_size(1).unwrap();
                 SockRef::from(&other.tcp).set_send_buffer_size(1).unwrap();
                 there.truncate(40_000);
@@ -107,7 +107,7 @@ async fn a_frame_in_files_is_encrypted_on_its_way() {
     assert!(all[8..400_008] == bytes(500_000)[1000..401_000]);
     assert_eq!(&all[400_008..], b"tail");
     drop(sender.await.unwrap());
-    assert_eq!(other.read(&mut [0; 8]).await.unwrap(), 0, "it said goodbye");
+    assert_eq!(other.read(&mut [0; 8]).await.unwrap(), 0, "expected a clean close");
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();
     assert_eq!(read(&other, 6, &[64]).await, b"secret");
     let patience = crate::testing::TEST_TIMEOUT;
-    // One that is through earlier begins to speak at once.
+    // The side that finishes first starts sending plaintext immediately.
     let speak = |connection: Connection| async move {
         let mut connection = connection.leave_tls(patience).await.unwrap();
         assert!(!connection.is_encrypted());
@@ -124,7 +124,7 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
         let mut heard = [0; 13];
         connection.read_exact(&mut heard).await.unwrap();
         assert_eq!(&heard, b"in plain text");
-        // Until the other side has heard all.
+        // Keep the connection open until the other side has read everything.
         connection
     };
     tokio::join!(speak(one), speak(other));
@@ -139,7 +139,7 @@ async fn plain_text_is_told_from_a_handshake() {
     let (cert, key) = (cert.pem(), signing_key.serialize_pem());
     let server = milena_tls::config::server_config(cert.as_bytes(), key.as_bytes(), None).unwrap();
     let error = other.accept_tls(server, crate::testing::TEST_TIMEOUT).await.unwrap_err();
-    assert!(error.to_string().contains("plain text"), "{error}");
+    assert!(error.to_string().contains("plaintext"), "{error}");
     one.readable().await.unwrap();
     assert!(one.is_closed());
 }

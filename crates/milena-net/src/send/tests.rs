@@ -1,4 +1,4 @@
-//! A log that is cut while a slow client is in the middle of an answer out of it.
+//! Tests truncating a log while a slow client is still receiving a Fetch response from it.
 
 use std::{io::Read, path::Path, sync::Arc};
 
@@ -29,7 +29,7 @@ fn log(dir: &Path) -> Log {
     log
 }
 
-/// An answer with all of the log, which stays in its file.
+/// Returns a Fetch response that references the whole log as a file range.
 fn answer(log: &Log) -> ResponseFrame {
     let slice = log.reader().locate(0, usize::MAX, i64::MAX, true).unwrap().unwrap();
     let range = FileRange::new(slice.file, slice.position, slice.len, &slice.changes, slice.seen);
@@ -49,7 +49,7 @@ fn answer(log: &Log) -> ResponseFrame {
     FetchAnswer { topics: vec![topic], ..FetchAnswer::default() }.into_frame(12, 1).unwrap()
 }
 
-/// Writes until the client has to read first, or there is nothing more.
+/// Writes until the socket would block or the frame is complete.
 fn fill(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<()> {
     while !frame.is_empty() {
         match write_some(stream, frame) {
@@ -61,8 +61,8 @@ fn fill(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<()> {
     Ok(())
 }
 
-/// Cuts the log at that batch while the client has read nothing, and has another history follow. Answers how many
-/// batches of the old and of the new one the client gets.
+/// Truncates the log at `offset` before the client has read anything, then appends different batches. Returns
+/// how many old and how many new batches the client receives.
 async fn cut_at(offset: i64) -> (i64, i64) {
     let dir = tempfile::tempdir().unwrap();
     let mut log = log(dir.path());
@@ -75,14 +75,14 @@ async fn cut_at(offset: i64) -> (i64, i64) {
     let (stream, _) = listener.accept().await.unwrap();
     stream.writable().await.unwrap();
     fill(&stream, &mut frame).unwrap();
-    assert!(!frame.is_empty(), "the client's buffers hold 20 MB");
+    assert!(!frame.is_empty(), "the socket buffers must not hold all 20 MB");
     log.truncate_to(offset, 1_000).unwrap();
     while log.log_end_offset() < BATCHES {
         append(&mut log, b'n');
     }
     let reader = std::thread::spawn(move || {
         let mut all = Vec::new();
-        // However the connection ends.
+        // The connection may end with a reset.
         let _ = client.read_to_end(&mut all);
         all
     });
@@ -91,7 +91,7 @@ async fn cut_at(offset: i64) -> (i64, i64) {
         if let Err(error) = fill(&stream, &mut frame) {
             break error;
         }
-        assert!(!frame.is_empty(), "sent to its end");
+        assert!(!frame.is_empty(), "the frame must not be sent completely");
     };
     assert!(error.to_string().contains("truncated"), "{error}");
     drop(stream);
@@ -99,7 +99,8 @@ async fn cut_at(offset: i64) -> (i64, i64) {
     judge(&got[head..])
 }
 
-/// Batches that a client takes for good, by history. They have to be at the offsets that they say, the old ones first.
+/// Counts the old and new batches that a client would accept. Asserts that their offsets are consecutive and
+/// that the old batches come first.
 fn judge(bytes: &[u8]) -> (i64, i64) {
     let (mut old, mut new) = (0, 0);
     for batch in Batches::new(bytes) {
@@ -111,7 +112,7 @@ fn judge(bytes: &[u8]) -> (i64, i64) {
         match batch.bytes.get(BATCH_BYTES / 2) {
             Some(b'n') => new += 1,
             _ => {
-                assert_eq!(new, 0, "old records behind new ones");
+                assert_eq!(new, 0, "old records follow new records");
                 old += 1;
             }
         }
@@ -128,7 +129,8 @@ async fn what_was_not_sent_yet_is_never_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_on_its_way_never_becomes_another_history() {
-    // The kernel sends from the page cache: of the page in which the cut is, a client may see what it holds now.
+    // The kernel sends from the page cache, so the client may see the new contents of the page that contains
+    // the truncation point.
     let (old, new) = cut_at(5).await;
     assert!((5..BATCHES).contains(&old), "{old} batches");
     assert_eq!(new, 0);

@@ -20,7 +20,7 @@ fn a_request_is_decoded_whole() {
 
     body.extend_from_slice(b"more");
     let again = decode_request::<MetadataRequest>(9, &mut body.freeze());
-    assert_eq!(again, Ok(request), "bytes behind the end are passed over");
+    assert_eq!(again, Ok(request), "trailing bytes are ignored");
 }
 
 #[test]
@@ -66,6 +66,6 @@ fn what_a_version_cannot_say_is_an_error() {
 #[test]
 fn a_frame_says_its_length() {
     let mut frame = response_frame::<HeartbeatRequest>(0, 77, &HeartbeatResponse::default()).unwrap();
-    let Some(FramePiece::Memory(bytes)) = frame.pop_piece() else { panic!("one piece in memory") };
+    let Some(FramePiece::Memory(bytes)) = frame.pop_piece() else { panic!("expected one in-memory piece") };
     assert_eq!(bytes.as_ref(), [0, 0, 0, 6, 0, 0, 0, 77, 0, 0]);
 }

@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::*;
 use crate::response_frame;
 
-/// One answer with everything that a version has, in both forms.
+/// Builds a response that uses every field of `version`, both as our type and as the `kafka-protocol` type.
 fn answers(version: i16, records: &Bytes) -> (FetchAnswer, FetchResponse) {
     let id = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
     let partitions = [(0, None, None), (300, Some((3, 77)), None), (2, Some((1, 5)), Some((9, 4)))];
@@ -135,7 +135,7 @@ fn records_in_files_are_left_there() {
             partition.records = Records::File(FileRange::new(file.clone(), 100, 5_000, &counter, 0));
         }
         let frame = ours.into_frame(version, 5).unwrap();
-        assert!(frame.memory() < 1_000, "only what is around the records is in memory");
+        assert!(frame.memory() < 1_000, "the records must not be in memory");
         let mut theirs = bytes(response_frame::<FetchRequest>(version, 5, &theirs).unwrap());
         let mut ours = bytes(frame);
         assert_eq!(ours, theirs);

@@ -11,11 +11,11 @@ fn waits_for_length_and_body() {
     for cut in 0..7 {
         let mut buffer = BytesMut::from(&whole[..cut]);
         assert_eq!(split_frame(&mut buffer, 1000), Ok(None), "{cut} bytes");
-        assert_eq!(buffer.len(), cut, "nothing is taken before the frame is whole");
+        assert_eq!(buffer.len(), cut, "an incomplete frame must not be consumed");
     }
     let mut buffer = BytesMut::from(&whole[..]);
     assert_eq!(split_frame(&mut buffer, 1000), Ok(Some(Bytes::from_static(b"abc"))));
-    assert_eq!(buffer.as_ref(), [0], "the next frame stays");
+    assert_eq!(buffer.as_ref(), [0], "the next frame remains in the buffer");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The frame that goes onto the wire.
+//! An encoded response that is ready to be written to a socket.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -17,7 +17,7 @@ pub enum FramePiece {
 }
 
 impl FramePiece {
-    /// Its size in bytes.
+    /// Returns the size in bytes.
     pub fn len(&self) -> usize {
         match self {
             FramePiece::Memory(bytes) => bytes.len(),
@@ -25,7 +25,7 @@ impl FramePiece {
         }
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether the piece is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -38,7 +38,7 @@ impl FramePiece {
     }
 }
 
-/// A response with its length, in pieces that are written one after the other.
+/// A length-prefixed response, as a sequence of pieces to write in order.
 #[derive(Debug, Clone, Default)]
 pub struct ResponseFrame {
     pieces: VecDeque<FramePiece>,
@@ -50,12 +50,12 @@ impl ResponseFrame {
         Self { pieces }
     }
 
-    /// Whether all of it is written.
+    /// Returns whether the whole frame has been written.
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// Bytes that it holds in memory.
+    /// Returns the size of the remaining in-memory pieces, in bytes.
     pub fn memory(&self) -> usize {
         let in_memory = |piece: &FramePiece| match piece {
             FramePiece::Memory(bytes) => bytes.len(),
@@ -64,17 +64,17 @@ impl ResponseFrame {
         self.pieces.iter().map(in_memory).sum()
     }
 
-    /// Whether a piece of it is in a file.
+    /// Returns whether any remaining piece is a file range.
     pub fn has_files(&self) -> bool {
         self.pieces.iter().any(|piece| matches!(piece, FramePiece::File(_)))
     }
 
-    /// What is left to be written.
+    /// Returns the pieces that remain to be written.
     pub fn pieces(&self) -> impl Iterator<Item = &FramePiece> {
         self.pieces.iter()
     }
 
-    /// The next piece, where it is in a file.
+    /// Returns the next piece if it is a file range.
     pub fn file(&self) -> Option<&FileRange> {
         match self.pieces.front() {
             Some(FramePiece::File(range)) => Some(range),
@@ -82,7 +82,8 @@ impl ResponseFrame {
         }
     }
 
-    /// Fills `slices` with the pieces before the next one in a file; how many, and whether more follows them.
+    /// Fills `slices` with the in-memory pieces before the next file range. Returns the number of slices
+    /// filled and whether more pieces follow.
     pub fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> (usize, bool) {
         let mut filled = 0;
         for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
@@ -93,7 +94,7 @@ impl ResponseFrame {
         (filled, filled < self.pieces.len())
     }
 
-    /// Takes the first `count` bytes as written.
+    /// Marks the next `count` bytes as written.
     pub fn advance(&mut self, count: usize) {
         let mut left = count;
         while let Some(first) = self.pieces.front_mut() {
@@ -106,7 +107,8 @@ impl ResponseFrame {
         }
     }
 
-    /// Puts a number in the place of the four bytes at a position, which are in the first piece.
+    /// Overwrites the 4 bytes at `position` with `value`. Does nothing unless they are in the first piece and
+    /// that piece is in memory.
     pub fn set_i32(&mut self, position: usize, value: i32) {
         let end = position.saturating_add(size_of::<i32>());
         let Some(FramePiece::Memory(bytes)) = self.pieces.front_mut().filter(|first| first.len() >= end)
@@ -122,7 +124,7 @@ impl ResponseFrame {
         self.pieces.push_front(FramePiece::Memory(head.freeze()));
     }
 
-    /// Takes the next piece out.
+    /// Removes and returns the next piece.
     pub fn pop_piece(&mut self) -> Option<FramePiece> {
         self.pieces.pop_front()
     }

@@ -1,10 +1,10 @@
-//! Bytes that stay in a file until they are sent.
+//! A file range that is not read until it is sent.
 
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A range of a file, which holds the bytes that are meant as long as a counter does not move.
+/// A byte range of a file. It stays valid until the file's change counter is incremented.
 #[derive(Debug, Clone)]
 pub struct FileRange {
     file: Arc<File>,
@@ -15,33 +15,35 @@ pub struct FileRange {
 }
 
 impl FileRange {
-    /// `len` bytes from `position` on. A log that changes bytes of the file counts `changes` up before and after; `seen`
-    /// is its value from before the range was looked up.
+    /// Creates a range of `len` bytes at `position`.
+    ///
+    /// The log increments `changes` before and after it modifies existing bytes of the file. `seen` is the
+    /// value of that counter from before the range was looked up.
     pub fn new(file: Arc<File>, position: u64, len: usize, changes: &Arc<AtomicU64>, seen: u64) -> Self {
         Self { file, position, len, changes: changes.clone(), seen }
     }
 
-    /// The file.
+    /// Returns the file.
     pub fn file(&self) -> &File {
         &self.file
     }
 
-    /// Where the bytes begin in the file.
+    /// Returns the file position of the first byte.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// How many bytes there are.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns whether the range is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether the file still holds what was looked up.
+    /// Returns whether the file is unchanged since the range was looked up.
     pub fn is_current(&self) -> bool {
         self.changes.load(Ordering::SeqCst) == self.seen
     }

@@ -15,7 +15,7 @@ fn written(frame: &ResponseFrame, part: usize) -> Vec<u8> {
     while !frame.is_empty() {
         if let Some(range) = frame.file() {
             let count = part.min(range.len());
-            // What a file holds is told by its position alone.
+            // Derive the file's contents from the position instead of reading the file.
             let position = usize::try_from(range.position()).unwrap();
             written.extend((position..position + count).map(|at| u8::try_from(at % 251).unwrap()));
             frame.advance(count);
@@ -65,8 +65,8 @@ fn many_bytes_are_referred_to() {
     frame.put_memory(many.clone());
     let mut frame = frame.into_frame().unwrap();
     frame.pop_piece();
-    let Some(FramePiece::Memory(second)) = frame.pop_piece() else { panic!("two pieces") };
-    assert_eq!(second.as_ptr(), many.as_ptr(), "not a copy");
+    let Some(FramePiece::Memory(second)) = frame.pop_piece() else { panic!("expected two pieces") };
+    assert_eq!(second.as_ptr(), many.as_ptr(), "the bytes must not be copied");
     assert!(frame.is_empty());
 }
 

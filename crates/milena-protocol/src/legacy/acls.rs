@@ -1,5 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls 0: of before prefixed patterns (KIP-290), so that every
-//! pattern is a literal one.
+//! Version 0 of DescribeAcls, CreateAcls and DeleteAcls. It predates prefixed patterns (KIP-290), so every
+//! pattern is literal.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;

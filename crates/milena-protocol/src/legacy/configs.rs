@@ -1,4 +1,4 @@
-//! DescribeConfigs 0: whether a value is the default, instead of where it comes from.
+//! DescribeConfigs v0, which reports whether a value is the default instead of its source.
 
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -1,4 +1,5 @@
-//! Fetch 0 to 3: no isolation level; version 0 without throttle time, 3 with a limit of bytes.
+//! Fetch v0 to v3, which have no isolation level. Version 1 adds the throttle time, and version 3 adds
+//! `max_bytes`.
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -46,7 +47,7 @@ impl ApiRequest for FetchRequest {
                 out.int32(partition.partition_index);
                 out.int16(partition.error_code);
                 out.int64(partition.high_watermark);
-                // Clients of that age know an empty message set, not a null one.
+                // These clients accept an empty message set, but not a null one.
                 out.bytes(partition.records.as_deref().unwrap_or_default())
             })
         })

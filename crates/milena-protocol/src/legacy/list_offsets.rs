@@ -1,7 +1,8 @@
-//! ListOffsets 0: offsets of before a time, the newest first, as many as the client asks for.
+//! ListOffsets v0, which returns up to `max_num_offsets` offsets before a timestamp, newest first.
 //!
-//! The schema's structs have room for one. So the number that is asked for lies in the leader epoch, which this version
-//! does not have, and several offsets of a partition are several answers behind each other; -1 is none.
+//! The `kafka-protocol` structs hold only one offset per partition. The request therefore carries
+//! `max_num_offsets` in `current_leader_epoch`, which v0 does not use, and the response carries several
+//! offsets as consecutive entries for the same partition. An offset of -1 is omitted.
 
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -11,7 +12,7 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 use super::{Reader, WireError, Writer};
 use crate::api::ApiRequest;
 
-/// How many offsets of a partition a request of version 0 wants at most.
+/// Returns the maximum number of offsets that a v0 request asks for in this partition.
 pub fn max_num_offsets(asked: &ListOffsetsPartition) -> usize {
     usize::try_from(asked.current_leader_epoch).unwrap_or(0)
 }
@@ -22,7 +23,7 @@ fn are_of_one_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsPa
 
 impl ApiRequest for ListOffsetsRequest {
     const FIRST_VERSION: i16 = 0;
-    /// Version 11 knows one more special timestamp (KIP-1023).
+    /// Version 11 only adds another special timestamp (KIP-1023).
     const LATER_VERSIONS: i16 = 1;
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {

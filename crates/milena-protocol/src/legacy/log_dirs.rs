@@ -1,5 +1,5 @@
-//! AlterReplicaLogDirs 0 and DescribeLogDirs 0: as version 1, which only changed when the broker
-//! throttles.
+//! Version 0 of AlterReplicaLogDirs and DescribeLogDirs. It has the same format as version 1, which only
+//! changed when the broker applies throttling.
 
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use kafka_protocol::protocol::buf::ByteBufMut;

@@ -1,4 +1,4 @@
-//! OffsetCommit 0 and 1, OffsetFetch 0, OffsetForLeaderEpoch 0 and 1.
+//! OffsetCommit v0 and v1, OffsetFetch v0, and OffsetForLeaderEpoch v0 and v1.
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

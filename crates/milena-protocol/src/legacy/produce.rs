@@ -1,4 +1,5 @@
-//! Produce 0 to 2: no transactional id; version 0 without throttle time, 2 with log append time.
+//! Produce v0 to v2, which have no transactional ID. Version 1 adds the throttle time, and version 2 adds the
+//! log append time.
 
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -20,7 +20,7 @@ fn decoded<R: ApiRequest>(version: i16, hex: &str) -> R {
     decode_request::<R>(version, &mut unhex(hex)).unwrap()
 }
 
-/// A response's body in hexadecimal.
+/// Returns the encoded response body in hexadecimal.
 fn encoded<R: ApiRequest>(version: i16, response: &R::Response) -> String {
     let mut buffer = BytesMut::new();
     encode_response::<R>(version, 0, response, &mut buffer).unwrap();

@@ -1,4 +1,4 @@
-//! CreateTopics 0 and 1, DeleteTopics 0: responses without throttle time.
+//! CreateTopics v0 and v1, and DeleteTopics v0. Their responses have no throttle time.
 
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

@@ -1,4 +1,4 @@
-//! The primitive types of versions that are read and written by hand.
+//! Readers and writers of primitive types, for the handwritten codecs.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::buf::ByteBufMut;
@@ -7,45 +7,45 @@ use thiserror::Error;
 
 use crate::messages::wire::{Input, Output};
 
-/// Why a legacy request cannot be read or a legacy response not be written.
+/// An error from a handwritten request decoder or response encoder.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WireError {
     /// There is no codec for this version.
-    #[error("there is no such version")]
+    #[error("unsupported version")]
     NoSuchVersion,
-    /// The body ends too early.
-    #[error("the request ends too early")]
+    /// The body is truncated.
+    #[error("request is truncated")]
     Short,
-    /// A length or count below zero where null is not allowed.
-    #[error("the length {0} is negative")]
+    /// A length or count is negative and does not denote an allowed null.
+    #[error("invalid negative length {0}")]
     Length(i32),
-    /// Text that is not UTF-8.
-    #[error("a string is not UTF-8")]
+    /// A string is not valid UTF-8.
+    #[error("string is not valid UTF-8")]
     Utf8,
-    /// A string, bytes or array that is longer than its length field can say.
-    #[error("{0} bytes or elements do not fit into the length field")]
+    /// A string, byte sequence or array is too long for its length field.
+    #[error("length {0} is too large for the length field")]
     TooLong(usize),
-    /// What the schema crate says.
+    /// An error from a schema-based codec.
     #[error("{0}")]
     Schema(String),
 }
 
-/// Reads fields from the front of a body.
+/// Reads the fields of a request body in order.
 #[derive(Debug)]
 pub struct Reader(Bytes);
 
 impl Reader {
-    /// Reads from the front of `body`.
+    /// Creates a reader at the start of `body`.
     pub fn new(body: Bytes) -> Self {
         Self(body)
     }
 
-    /// Bytes that are not read yet.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.0.len()
     }
 
-    /// Hands what is left to `read`, as a structure of a flexible version.
+    /// Decodes a structure of a flexible version with `read`, then skips its tagged fields.
     pub(crate) fn flexible<T>(
         &mut self,
         version: i16,
@@ -127,17 +127,17 @@ impl Reader {
     }
 }
 
-/// Writes fields to the end of a body.
+/// Appends fields to a response body.
 #[derive(Debug)]
 pub struct Writer<'a, B>(&'a mut B);
 
 impl<'a, B: ByteBufMut> Writer<'a, B> {
-    /// Writes to the end of `buffer`.
+    /// Creates a writer that appends to `buffer`.
     pub fn new(buffer: &'a mut B) -> Self {
         Self(buffer)
     }
 
-    /// Writes the fields of a structure of a flexible version.
+    /// Encodes a structure of a flexible version with `write`, followed by an empty set of tagged fields.
     pub(crate) fn flexible(&mut self, write: impl FnOnce(&mut Output)) -> Result<(), WireError> {
         let mut output = Output::new(0, true);
         write(&mut output);

@@ -1,4 +1,4 @@
-//! Older APIs whose newest versions have fields that the crate's structs have no place for.
+//! APIs whose newest versions have fields that the `kafka-protocol` structs lack.
 
 use super::notation::structures;
 

@@ -1,7 +1,10 @@
-//! The notation that messages are written in: one line a field, in the order of the wire, with Kafka's names.
+//! Macros for defining messages: one line per field, in wire order, with Kafka's field names.
 
-/// A module of structures. A field is `name: Type`, then `[since 1]` or `[since 0 until 1]` where not all versions have it,
-/// then `= default` where that is not Rust's. A version that lacks a field leaves it out, and reads it as its default.
+/// Defines a module of message structs.
+///
+/// A field is written `name: Type`, optionally followed by a version range (`[since 1]` or `[since 0 until
+/// 1]`) and by `= default` if the default differs from Rust's. In a version outside its range, a field is not
+/// encoded and decodes to its default.
 macro_rules! structures {
     ($module:ident {$(
         $name:ident {$(
@@ -80,7 +83,7 @@ macro_rules! is_in {
 }
 pub(super) use is_in;
 
-/// What a module of structures uses.
+/// Imports for the modules that `structures!` generates.
 pub(super) mod prelude {
     pub(crate) use kafka_protocol::protocol::StrBytes;
     pub(crate) use uuid::Uuid;

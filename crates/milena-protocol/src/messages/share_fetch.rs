@@ -1,4 +1,4 @@
-//! Fetches and acknowledgements of share consumers (KIP-932).
+//! ShareFetch and ShareAcknowledge messages (KIP-932).
 
 use super::notation::structures;
 

@@ -1,4 +1,4 @@
-//! Members and offsets of share groups (KIP-932).
+//! Messages for share group membership and offsets (KIP-932).
 
 use super::notation::structures;
 

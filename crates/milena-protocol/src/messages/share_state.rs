@@ -1,4 +1,4 @@
-//! What brokers ask the share coordinator (KIP-932).
+//! Messages between brokers and the share coordinator (KIP-932).
 
 use super::notation::structures;
 

@@ -1,4 +1,4 @@
-//! Streams groups (KIP-1071).
+//! Messages for Streams groups (KIP-1071).
 
 use super::notation::structures;
 

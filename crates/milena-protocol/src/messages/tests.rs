@@ -7,7 +7,7 @@ use crate::{FramePiece, Records, StrBytes, response_frame};
 fn bytes_of(frame: &ResponseFrame) -> Vec<u8> {
     let bytes = |piece: &FramePiece| match piece {
         FramePiece::Memory(bytes) => bytes.to_vec(),
-        FramePiece::File(_) => panic!("all is in memory"),
+        FramePiece::File(_) => panic!("expected only in-memory pieces"),
     };
     frame.pieces().flat_map(bytes).collect()
 }
@@ -28,7 +28,7 @@ fn records_in_pieces_are_read_as_one_and_large_ones_are_not_copied() {
     );
     let bytes = bytes_of(&frame);
     assert_eq!(bytes, bytes_of(&response_frame::<ShareFetchRequest>(2, 77, &response).unwrap()));
-    // Length, correlation id and the header's tagged fields come first.
+    // Skip the length prefix, the correlation ID and the header's tagged fields.
     assert_eq!(ShareFetchResponse::decode(&mut Bytes::from(bytes).slice(9..), 2).unwrap(), response);
 }
 
@@ -42,7 +42,7 @@ fn a_text_that_no_java_client_reads_is_neither_written_nor_read() {
     with(32_767).encode(&mut bytes, 1).unwrap();
     assert_eq!(ShareGroupHeartbeatRequest::decode(&mut Bytes::from(bytes.clone()), 1).unwrap(), with(32_767));
     assert!(with(32_768).encode(&mut Vec::<u8>::new(), 1).is_err());
-    // The lowest bits of the length come first.
+    // Increase the length by 1. A varint starts with its least significant bits.
     bytes[0] += 1;
     bytes.insert(3, b'g');
     assert!(ShareGroupHeartbeatRequest::decode(&mut Bytes::from(bytes), 1).is_err());

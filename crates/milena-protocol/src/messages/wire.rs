@@ -1,4 +1,4 @@
-//! How the fields of a message are read and written.
+//! Encoding and decoding of message fields.
 
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -12,34 +12,35 @@ use crate::head;
 use crate::legacy::WireError;
 use crate::shape::WireType;
 
-/// A count on the wire reserves memory for so many elements at most before they are read.
+/// Maximum number of elements to preallocate for an array, whatever count the message declares.
 const RESERVED_ELEMENTS: usize = 16;
 
-/// What is left of a message that is being read.
+/// The state of decoding a message.
 pub(crate) struct Input {
     pub rest: Bytes,
     pub version: i16,
-    /// Compact lengths and tagged fields (KIP-482).
+    /// Whether the version uses compact lengths and tagged fields (KIP-482).
     pub is_flexible: bool,
 }
 
-/// A message that is being written.
+/// The state of encoding a message.
 pub(crate) struct Output {
     frame: FrameWriter,
     pub version: i16,
     form: Form,
-    /// The first value that could not be written.
+    /// The first encoding error.
     error: Option<EncodeError>,
 }
 
-/// A field's value. The functions are not inlined: there are hundreds of fields, and few kinds.
+/// A type that a message field can have. The methods are not inlined, because hundreds of fields share a few
+/// types.
 pub(crate) trait Wire: Default {
-    /// What it looks like on the wire.
+    /// The wire type.
     const KIND: WireType;
-    /// Whether it may be null.
+    /// Whether the value may be null.
     const IS_NULLABLE: bool = false;
 
-    /// Replaces a default value with what comes next.
+    /// Decodes the next value into `self`, which must hold its default.
     fn read(&mut self, input: &mut Input) -> Result<(), WireError>;
 
     fn write(&self, output: &mut Output);
@@ -56,7 +57,7 @@ impl Input {
         Ok(bytes)
     }
 
-    /// The length or count of a value of that kind; -1 is null.
+    /// Reads the length or count of a value of type `kind`. Returns -1 for null.
     #[inline(never)]
     fn nullable_length(&mut self, kind: &WireType) -> Result<i64, WireError> {
         Ok(match kind {
@@ -68,7 +69,8 @@ impl Input {
         })
     }
 
-    /// A length or count that is not null. Every element takes a byte at least.
+    /// Reads a non-null length or count. It cannot exceed the remaining bytes, because every element takes at
+    /// least 1 byte.
     #[inline(never)]
     fn length(&mut self, kind: &WireType) -> Result<usize, WireError> {
         let length = self.nullable_length(kind)?;
@@ -87,14 +89,15 @@ impl Input {
         }
     }
 
-    /// The value that comes next.
+    /// Reads the next value.
     pub fn value<T: Wire>(&mut self) -> Result<T, WireError> {
         let mut value = T::default();
         value.read(self)?;
         Ok(value)
     }
 
-    /// The array of structures that comes next, for types without a notation; none for null. `fields` reads one of them.
+    /// Reads an array of structures that do not implement [`Wire`], calling `fields` for each. Returns `None`
+    /// for a null array.
     pub fn structures<T>(
         &mut self,
         fields: impl Fn(&mut Input) -> Result<T, WireError>,
@@ -122,7 +125,7 @@ impl Output {
         length.saturating_sub(crate::frame::LENGTH_BYTES)
     }
 
-    /// Begins with the header of a flexible response.
+    /// Creates an output that starts with a flexible response header.
     pub fn for_response(version: i16, correlation_id: i32) -> Self {
         let mut output = Self::new(version, true);
         output.put(&correlation_id.to_be_bytes());
@@ -149,7 +152,7 @@ impl Output {
         value.write(self);
     }
 
-    /// An array of structures, for types without a notation. `fields` writes one of them.
+    /// Writes an array of structures that do not implement [`Wire`], calling `fields` for each.
     pub fn structures<T>(&mut self, structures: &[T], fields: impl Fn(&mut Output, &T)) {
         self.length(structures.len());
         for structure in structures {
@@ -162,14 +165,14 @@ impl Output {
         self.error.map_or_else(|| self.frame.into_frame(), Err)
     }
 
-    /// Copies what was written, which has to be in memory.
+    /// Copies the encoded message to `buffer`. Fails if it contains a file range.
     pub fn copy_to(self, buffer: &mut dyn BufMut) -> anyhow::Result<()> {
         let mut frame = self.into_frame()?;
         frame.advance(crate::frame::LENGTH_BYTES);
         for piece in frame.pieces() {
             match piece {
                 FramePiece::Memory(bytes) => buffer.put_slice(bytes),
-                FramePiece::File(_) => anyhow::bail!("records in a file are only written as a frame"),
+                FramePiece::File(_) => anyhow::bail!("file-backed records can only be encoded as a frame"),
             }
         }
         Ok(())
@@ -230,7 +233,7 @@ impl Wire for StrBytes {
     #[inline(never)]
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
         let length = input.length(&Self::KIND)?;
-        // Kafka's limit, which the records of coordinators rely on.
+        // Kafka has the same limit, and the coordinators' record formats rely on it.
         if i16::try_from(length).is_err() {
             return Err(WireError::TooLong(length));
         }
@@ -268,7 +271,8 @@ impl<T: Wire> Wire for Vec<T> {
     }
 }
 
-/// Null is a length of -1, and for a structure a byte of -1 where one that is there has 1.
+/// Null is encoded as length -1. A nullable structure is instead preceded by a byte: -1 for null, 1 for
+/// present.
 impl<T: Wire> Wire for Option<T> {
     const KIND: WireType = T::KIND;
     const IS_NULLABLE: bool = true;
@@ -309,12 +313,13 @@ impl<T: Wire> Wire for Option<T> {
     }
 }
 
-/// Whole record batches in pieces, which are sent one after the other. What is read has one piece in memory, or none.
+/// Complete record batches, as pieces that are sent in order. A decoded value has at most one piece, which is
+/// in memory.
 #[derive(Debug, Clone, Default)]
 pub struct RecordPieces(pub Vec<Records>);
 
 impl RecordPieces {
-    /// The bytes of the pieces that are in memory.
+    /// Returns the in-memory pieces.
     pub fn in_memory(&self) -> impl Iterator<Item = &Bytes> {
         self.0.iter().filter_map(|piece| match piece {
             Records::Memory(bytes) => Some(bytes),
@@ -327,7 +332,7 @@ impl RecordPieces {
     }
 }
 
-/// Of pieces in files only the size is compared.
+/// File-backed pieces are compared by size only.
 impl PartialEq for RecordPieces {
     fn eq(&self, other: &Self) -> bool {
         self.size() == other.size() && self.in_memory().flatten().eq(other.in_memory().flatten())

@@ -41,7 +41,7 @@ fn every_version_is_read_as_the_schema_says() {
             let reference: Reference = decode_request(version, &mut body.clone()).unwrap();
             assert_eq!((request.acks, request.timeout_ms), (reference.acks, reference.timeout_ms));
             assert_eq!(read_all(&request), as_read(&reference), "version {version}: {body:?}");
-            // What a reader leaves out does not stand in the way of the next topic.
+            // Unread partitions are skipped when the next topic is read.
             let mut topics = request.topics();
             assert_eq!(std::iter::from_fn(|| topics.topic()).count(), request.topic_count);
         });

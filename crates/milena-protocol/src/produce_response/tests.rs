@@ -17,7 +17,7 @@ fn text(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
 }
 
-/// A partition with everything that a version has, in both forms.
+/// Builds a partition that uses every field of `version`, both as our type and as the `kafka-protocol` type.
 fn partition(
     version: i16,
     index: i32,
@@ -85,7 +85,7 @@ fn every_version_is_what_the_schema_says() {
         port: 9092,
         rack,
     });
-    // What was there before is no part of the next answer.
+    // Previous contents of the buffer must not appear in the response.
     let mut ours = vec![1; 100];
     for version in 0..=TOPIC_IDS {
         for counts in [&[][..], &[0], &[1], &[3, 0, 2]] {

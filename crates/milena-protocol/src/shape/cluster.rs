@@ -1,4 +1,4 @@
-//! The cluster and the connection to it: shapes of requests.
+//! Shapes of cluster metadata and authentication requests.
 
 use super::notation::*;
 

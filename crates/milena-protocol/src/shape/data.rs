@@ -1,4 +1,4 @@
-//! Records and offsets: shapes of requests.
+//! Shapes of requests that read, write or delete records, or look up offsets.
 
 use super::notation::*;
 

@@ -1,4 +1,4 @@
-//! Consumer groups and their offsets: shapes of requests.
+//! Shapes of consumer group and committed offset requests.
 
 use super::notation::*;
 

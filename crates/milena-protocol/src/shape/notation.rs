@@ -1,7 +1,7 @@
-//! The notation that the tables of shapes are written in: one line a field, in the order of the
-//! wire, with Kafka's names and version ranges (Kafka's `*Request.json`).
+//! Types and helpers for defining shapes: one line per field, in wire order, with the names and version
+//! ranges from Kafka's `*Request.json` files.
 
-/// An API's request body.
+/// The wire layout of an API's request body.
 #[derive(Debug)]
 pub struct Shape {
     /// The first version with compact lengths and tagged fields (KIP-482).
@@ -9,7 +9,7 @@ pub struct Shape {
     pub(super) fields: &'static [Field],
 }
 
-/// A field of a request or of a structure in it.
+/// A field of a request or of a nested structure.
 #[derive(Debug, Clone, Copy)]
 pub struct Field {
     pub(super) name: &'static str,
@@ -20,20 +20,20 @@ pub struct Field {
     pub(super) tag: Option<u32>,
 }
 
-/// What a field looks like on the wire.
+/// The encoding of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum WireType {
-    /// As many bytes as it says.
+    /// A fixed number of bytes.
     Fixed(usize),
-    /// A 16-bit length, or a compact one, and UTF-8.
+    /// A string: a 16-bit or compact length, followed by UTF-8.
     Text,
-    /// A 32-bit length, or a compact one, and anything: bytes and records.
+    /// Bytes or records: a 32-bit or compact length, followed by the data.
     Blob,
-    /// A 32-bit count, or a compact one, and that many plain values.
+    /// An array of primitive values, preceded by a 32-bit or compact count.
     ArrayOf(&'static WireType),
-    /// A 32-bit count, or a compact one, and that many structures.
+    /// An array of structures, preceded by a 32-bit or compact count.
     Array(&'static [Field]),
-    /// Fields in order, then in flexible versions the tagged ones.
+    /// A sequence of fields, followed by tagged fields in flexible versions.
     Structure(&'static [Field]),
 }
 
@@ -69,7 +69,7 @@ pub(crate) const fn field(name: &'static str, kind: WireType) -> Field {
 }
 
 impl Shape {
-    /// Of a request that is a structure.
+    /// Returns the shape of a request that is described by a [`WireType::Structure`].
     pub(crate) const fn of_structure(flexible_since: i16, request: WireType) -> Shape {
         match request {
             WireType::Structure(fields) => shape(flexible_since, fields),
@@ -102,7 +102,7 @@ impl Field {
         self
     }
 
-    /// A field that comes among the tagged ones, if at all.
+    /// Makes this an optional tagged field.
     pub(super) const fn tagged(mut self, tag: u32) -> Self {
         self.tag = Some(tag);
         self

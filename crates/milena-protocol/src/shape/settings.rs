@@ -1,4 +1,4 @@
-//! Configuration, permissions and quotas: shapes of requests.
+//! Shapes of config, ACL, quota and SCRAM credential requests.
 
 use super::notation::*;
 

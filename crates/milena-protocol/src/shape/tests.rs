@@ -12,7 +12,7 @@ use sample::sample;
 mod allocator;
 mod sample;
 
-/// What a check does for one API: a function of its request type.
+/// A check that is generic over the request type, to be run for each API.
 trait Visit {
     fn visit<R: ApiRequest + PartialEq + std::fmt::Debug>(&self, api_key: i16);
 }
@@ -36,7 +36,7 @@ impl<R: ApiRequest> Key for R {
     }
 }
 
-/// A request's body of an API and version; `entropy` makes its choices.
+/// Generates a valid request body from the random bytes in `entropy`.
 pub fn any_body(api_key: ApiKey, version: i16, entropy: &[u8]) -> Bytes {
     sample(shape_of(api_key as i16).unwrap(), version, entropy).into()
 }
@@ -54,8 +54,8 @@ pub fn run<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
     outcome.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Shapes and crate were made from Kafka's definitions independently of each other: bytes of a
-/// shape are a request to the crate, down to the last byte, and what the crate writes has the shape.
+/// Checks that the shapes and the decoders, which were derived independently from Kafka's definitions, agree.
+/// A body generated from a shape must decode completely, and the re-encoded request must match the shape.
 struct Agreement;
 
 impl Visit for Agreement {
@@ -91,19 +91,18 @@ fn shapes_and_decoders_agree() {
     for_each_api(&Agreement);
 }
 
-/// What decoding may allocate for each byte of a body.
+/// Maximum bytes that decoding may allocate per byte of the body.
 ///
-/// The dearest byte is one in a structure that has nothing but an unknown tagged field: a tree node
-/// for each.
+/// The worst case is a structure that has only an unknown tagged field, which costs one tree node.
 const ALLOWED_PER_BYTE: usize = 256;
 
-/// What an error may allocate: its text, and a backtrace where the environment asks for one.
+/// Maximum bytes that an error may allocate for its message and, if enabled, its backtrace.
 const ALLOWED_PER_ERROR: usize = 64 * 1024;
 
-/// Bytes that follow the shape but for a few places.
+/// Checks valid bodies that have a few bytes overwritten.
 struct Mutations;
 
-/// Where and with what: the special values are the largest and smallest lengths.
+/// Generates positions and replacement bytes. The fixed replacements are extreme lengths.
 fn mutations() -> impl Strategy<Value = Vec<(prop::sample::Index, Vec<u8>)>> {
     let value = prop_oneof![
         Just(vec![0x7f, 0xff, 0xff, 0xff]),
@@ -144,7 +143,7 @@ fn costs_no_more_than_allowed<R: ApiRequest>(version: i16, body: &[u8]) {
     match outcome {
         Ok(_) => assert!(has_shape, "{}", context()),
         Err(error) if has_shape => {
-            // Text that is not UTF-8 and tags of another version are left to the decoder.
+            // Only the decoder rejects invalid UTF-8 and tags that belong to another version.
             let error = error.to_string().to_lowercase();
             assert!(error.contains("utf-8") || error.contains("tag "), "{error} for {}", context());
         }
@@ -190,19 +189,19 @@ fn a_refusal_names_the_field_and_what_is_wrong() {
     let offset_delete = |count, rest| problem(ApiKey::OffsetDelete, 0, &offset_delete(count, rest));
     assert_eq!(
         offset_delete(0x7fff_ffff, b"\0\0\0\x01"),
-        "partitions: 2147483647 bytes or elements are announced, 4 bytes are left"
+        "partitions: expected 2147483647 bytes or elements, but only 4 bytes remain"
     );
-    assert_eq!(offset_delete(0xffff_ffff, b""), "partitions: is null, which this version does not allow");
-    assert_eq!(offset_delete(0xffff_fffe, b""), "partitions: the length -2 is negative");
+    assert_eq!(offset_delete(0xffff_ffff, b""), "partitions: must not be null in this version");
+    assert_eq!(offset_delete(0xffff_fffe, b""), "partitions: invalid negative length -2");
     assert_eq!(
         problem(ApiKey::OffsetDelete, 0, b"\0\x05gr"),
-        "groupId: 5 bytes or elements are announced, 2 bytes are left"
+        "groupId: expected 5 bytes or elements, but only 2 bytes remain"
     );
     let cursor = |presence: u8| problem(ApiKey::DescribeTopicPartitions, 0, &[1, 0, 0, 0, 0, presence]);
-    assert_eq!(cursor(7), "cursor: is neither null nor present");
+    assert_eq!(cursor(7), "cursor: presence byte must be 1 or -1");
     assert_eq!(
         problem(ApiKey::ListGroups, 3, &[0x81, 0x80, 0x80, 0x80, 0x70]),
-        "tagged fields: a variable-length number is longer than 32 bits"
+        "tagged fields: varint is longer than 32 bits"
     );
 }
 
@@ -213,14 +212,14 @@ fn the_number_of_elements_is_limited_over_all_arrays() {
         let body = offset_delete(count, &vec![0; 4 * partitions]);
         check(ApiKey::OffsetDelete as i16, 0, &body).unwrap()
     };
-    // One element is the topic.
+    // The topic counts as one element.
     assert_eq!(with(MAX_ELEMENTS - 1), Ok(()));
     assert_eq!(with(MAX_ELEMENTS), Err(Problem::TooManyElements.at("partitions")));
 }
 
 #[test]
 fn a_known_tagged_field_fills_its_size() {
-    // ListOffsets has none; Fetch 12 has the cluster id as tag 0, here "ab" in 3 bytes.
+    // Fetch v12 has the cluster ID as tag 0. The value "ab" takes 3 bytes.
     let fetch = |cluster_id: &[u8]| {
         let mut body = vec![0; 4 + 4 + 4 + 4 + 1 + 4 + 4];
         body.extend_from_slice(&[1, 1, 1, 1, 0, u8::try_from(cluster_id.len()).unwrap()]);

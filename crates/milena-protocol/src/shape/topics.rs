@@ -1,4 +1,4 @@
-//! Topics, partitions and where they lie: shapes of requests.
+//! Shapes of topic, partition and replica administration requests.
 
 use super::notation::*;
 

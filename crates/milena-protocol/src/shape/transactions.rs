@@ -1,4 +1,4 @@
-//! Producers and transactions: shapes of requests.
+//! Shapes of producer and transaction requests.
 
 use super::notation::*;
 

@@ -1,4 +1,4 @@
-//! The walk over a request's bytes along its shape.
+//! Traverses a request body according to its shape.
 
 use milena_records::varint::{self, VarintError};
 
@@ -10,7 +10,7 @@ const ELEMENT_BYTES: usize = 512;
 /// Copies of each string of a request: responses repeat names, both as keys and in error messages.
 const TEXT_COPIES: usize = 3;
 
-/// Where a walk is.
+/// The state of a traversal.
 pub(super) struct Walk<'a> {
     rest: &'a [u8],
     version: i16,
@@ -31,8 +31,9 @@ impl<'a> Walk<'a> {
         Self { rest: body, version, flexible, elements_left: MAX_ELEMENTS, enclosing_text: 0, memory: 0 }
     }
 
-    /// Walks over the body. What is behind its last field is passed over, as Kafka does: librdkafka 2.16 sends
-    /// three bytes more than Metadata 13 has fields. Returns the estimated memory in bytes.
+    /// Checks the body and returns the estimated memory in bytes.
+    ///
+    /// Like Kafka, ignores bytes after the last field. librdkafka 2.16 sends 3 extra bytes in Metadata v13.
     pub(super) fn run(mut self, shape: &Shape) -> Result<usize, ShapeError> {
         self.fields(shape.fields).map(|()| self.memory)
     }
@@ -61,7 +62,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Walks over one value; `None` is null.
+    /// Checks and skips one value. Returns `None` if it is null.
     fn value(&mut self, kind: &WireType, name: &'static str) -> Result<Option<()>, ShapeError> {
         match kind {
             WireType::Fixed(size) => self.skip(*size, name).map(Some),
@@ -106,11 +107,11 @@ impl<'a> Walk<'a> {
         Ok(Some(()))
     }
 
-    /// How many elements an array has, as many as there can be at most.
+    /// Reads an array's element count, and checks it against the remaining bytes and the element limit.
     fn count(&mut self, name: &'static str) -> Result<Length, ShapeError> {
         let length = if self.flexible { self.compact_length(name)? } else { self.length32(name)? };
         let Some(count) = length else { return Ok(None) };
-        // Every element takes a byte at least.
+        // Every element takes at least 1 byte.
         if count > self.rest.len() {
             return Err(self.does_not_fit(count).at(name));
         }
@@ -118,8 +119,8 @@ impl<'a> Walk<'a> {
         Ok(Some(count))
     }
 
-    /// The tagged fields that end a structure: known ones must fill their size exactly, for the
-    /// decoder that comes after us does not check it.
+    /// Checks the tagged fields at the end of a structure. A known field must fill its declared size exactly,
+    /// because the decoder does not check this.
     fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
         const NAME: &str = "tagged fields";
         let count = self.varint(NAME)?;
@@ -161,12 +162,12 @@ impl<'a> Walk<'a> {
         signed_length(i32::from_be_bytes(bytes), name)
     }
 
-    /// One more than the length, 0 for null.
+    /// Reads a compact length, which is encoded as the length plus 1, or 0 for null.
     fn compact_length(&mut self, name: &'static str) -> Result<Length, ShapeError> {
         Ok(self.varint(name)?.checked_sub(1))
     }
 
-    /// An unsigned variable-length number of 32 bits, five bytes at most.
+    /// Reads an unsigned 32-bit varint.
     fn varint(&mut self, name: &'static str) -> Result<usize, ShapeError> {
         match varint::read_u32_strict(&mut self.rest) {
             Ok(value) => usize::try_from(value).map_err(|_| Problem::Varint.at(name)),

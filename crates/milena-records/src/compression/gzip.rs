@@ -1,4 +1,4 @@
-//! gzip (RFC 1952), one member after the other.
+//! The gzip codec (RFC 1952), including streams of several members.
 
 use std::io::{self, Write};
 
@@ -21,16 +21,16 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> i
     encoder.finish().map(drop)
 }
 
-/// Where reading has come to.
+/// The state of decoding a sequence of gzip members.
 #[derive(Debug, Default)]
 pub(super) struct Members {
-    /// Of the member that is being read.
+    /// Running checksum of the current member, or `None` between members.
     checksum: Option<Crc>,
     any: bool,
 }
 
 impl Members {
-    /// Decompresses into `out`; 0 at the end.
+    /// Decompresses into `out` and returns the number of bytes written, or 0 at the end of the stream.
     pub(super) fn read(
         &mut self,
         inflate: &mut Decompress,
@@ -40,10 +40,10 @@ impl Members {
         loop {
             let checksum = match &mut self.checksum {
                 Some(checksum) => checksum,
-                // As Java's clients: what follows a member and is none is left alone.
+                // Like the Java client, ignore trailing bytes that do not start another member.
                 None if self.any && !input.starts_with(&MAGIC) => return Ok(0),
                 None => {
-                    *input = after_header(input).ok_or_else(|| io::Error::other("this is no gzip"))?;
+                    *input = after_header(input).ok_or_else(|| io::Error::other("invalid gzip header"))?;
                     inflate.reset(false);
                     self.any = true;
                     self.checksum.insert(Crc::new())
@@ -61,7 +61,7 @@ impl Members {
                 if u64::from_le_bytes(*trailer)
                     != u64::from(checksum.amount()) << 32 | u64::from(checksum.sum())
                 {
-                    return Err(io::Error::other("the checksum or the length of a gzip member is wrong"));
+                    return Err(io::Error::other("gzip member has a wrong checksum or length"));
                 }
                 self.checksum = None;
             } else if (read, written) == (0, 0) {
@@ -74,7 +74,7 @@ impl Members {
     }
 }
 
-/// What follows the header of a member.
+/// Returns the bytes after a member's header, or `None` if the header is invalid.
 fn after_header(member: &[u8]) -> Option<&[u8]> {
     let (header, mut rest) = member.split_first_chunk::<10>()?;
     let [first, second, method, flags, ..] = *header;

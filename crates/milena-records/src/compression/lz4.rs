@@ -1,7 +1,8 @@
-//! LZ4 frames, and the wrong header checksum that goes with messages of magic 0.
+//! The LZ4 frame codec, including the incorrect header checksum used with magic 0.
 //!
-//! Kafka before 0.10 computed the frame's header checksum over the frame's magic number as well (KAFKA-3160). Magic 0
-//! keeps that: readers do not check it, writers write it so.
+//! Kafka before 0.10 included the frame's magic number in the header checksum (KAFKA-3160). For
+//! compatibility, messages with magic 0 are written with that checksum, and it is not verified when they are
+//! read.
 
 use std::io::{self, Write};
 
@@ -10,18 +11,18 @@ use twox_hash::XxHash32;
 
 use super::pieces::{ended, room};
 
-/// Which header checksum LZ4 frames have.
+/// The variant of the LZ4 frame header checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lz4Header {
-    /// The one of LZ4's specification: magic 1 and 2.
+    /// The checksum from the LZ4 specification, used with magic 1 and 2.
     Standard,
-    /// The one of old Kafka: magic 0.
+    /// The incorrect checksum of old Kafka versions, used with magic 0.
     Kafka08,
 }
 
-/// Kafka's default level, which stands for fast compression; any other is one of high compression.
+/// Kafka's default level, which selects the fast compressor. Any other level selects high compression.
 const FAST_LEVEL: i32 = 9;
-/// What a frame begins with.
+/// The magic number at the start of a frame.
 const FRAME_MAGIC: [u8; MAGIC_LEN] = 0x184D_2204_u32.to_le_bytes();
 /// Version 1, independent blocks, no checksums, no content size.
 const FRAME_FLAGS: u8 = 0x60;
@@ -31,21 +32,21 @@ const BLOCK_LEN: usize = 64 * 1024;
 /// Set in the size of a block that is not compressed.
 const PLAIN_BLOCK: u32 = 0x8000_0000;
 const END_MARK: [u8; 4] = [0; 4];
-/// Bytes of the frame's magic number, which the checksum should leave out.
+/// Size of the frame's magic number in bytes. The standard checksum excludes it.
 const MAGIC_LEN: usize = 4;
-/// Where the checksum lies in a frame without content size and dictionary id.
+/// Position of the header checksum in a frame without content size and dictionary ID.
 const SHORT_CHECKSUM_AT: usize = 6;
 const CONTENT_SIZE_FLAG: u8 = 0x08;
 const DICTIONARY_FLAG: u8 = 0x01;
 const BLOCK_CHECKSUM_FLAG: u8 = 0x10;
 const INDEPENDENT_FLAG: u8 = 0x20;
-/// Flags that say which format it is, and their only value: version 1, no dictionary.
+/// Mask of the flags that select the frame format. They must equal `FORMAT`: version 1, no dictionary.
 const FORMAT_FLAGS: u8 = 0xc3;
 const FORMAT: u8 = 0x40;
-/// How far back a block may refer.
+/// Maximum distance of a back-reference, in bytes.
 const WINDOW_LEN: usize = 64 * 1024;
 
-/// As Kafka's clients: independent blocks of 64 KiB, no checksums of blocks or content.
+/// Compresses like Kafka's clients: independent blocks of 64 KiB, without block or content checksums.
 pub(super) fn compress(
     input: &[u8],
     level: Option<i32>,
@@ -69,7 +70,7 @@ pub(super) fn compress(
     Ok(())
 }
 
-/// A frame of blocks by LZ4's high compression, which the other library does not have.
+/// Writes a frame with LZ4 high compression, which `lz4_flex` does not support.
 fn compress_high(input: &[u8], level: i32, out: &mut Vec<u8>) -> io::Result<()> {
     let start = out.len();
     out.extend_from_slice(&FRAME_MAGIC);
@@ -91,14 +92,16 @@ fn compress_high(input: &[u8], level: i32, out: &mut Vec<u8>) -> io::Result<()> 
     Ok(())
 }
 
-/// A frame that is read block by block. As in Kafka it is the only one, whatever follows it, and its checksum of all that it
-/// holds is not looked at: the batch has its own.
+/// The state of decoding a frame block by block.
+///
+/// Like Kafka, the decoder ignores anything after the first frame. It does not verify the content checksum,
+/// because the batch has its own CRC.
 #[derive(Debug)]
 pub(super) struct Frame {
-    /// The most that a block holds.
+    /// Maximum decompressed size of a block, in bytes.
     block_len: usize,
     has_block_checksums: bool,
-    /// What was decompressed last, where the next block may refer to it.
+    /// The most recently decompressed bytes, if blocks may refer to earlier blocks.
     window: Option<Vec<u8>>,
 }
 
@@ -113,20 +116,20 @@ impl Frame {
             0x50 => 256 << 10,
             0x60 => 1 << 20,
             0x70 => 4 << 20,
-            _ => return Err(io::Error::other("the frame's blocks have no size")),
+            _ => return Err(io::Error::other("invalid block size in the frame header")),
         };
         if [m0, m1, m2, m3] != FRAME_MAGIC || flags & FORMAT_FLAGS != FORMAT {
-            return Err(io::Error::other("this is no frame of LZ4, or one with a dictionary"));
+            return Err(io::Error::other("not an LZ4 frame, or the frame needs a dictionary"));
         }
         if header == Lz4Header::Standard && descriptor.get(at) != Some(&checksum(descriptor, at, MAGIC_LEN)) {
-            return Err(io::Error::other("the checksum of the frame's header is wrong"));
+            return Err(io::Error::other("frame header checksum mismatch"));
         }
         *input = blocks;
         let window = has_linked_blocks(descriptor).then(Vec::new);
         Ok(Self { block_len, has_block_checksums: flags & BLOCK_CHECKSUM_FLAG != 0, window })
     }
 
-    /// Decompresses the next block; 0 at the end.
+    /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the frame.
     pub(super) fn read(&mut self, input: &mut &[u8], piece: &mut Vec<u8>) -> io::Result<usize> {
         loop {
             let (size, rest) = input.split_first_chunk().ok_or_else(ended)?;
@@ -139,7 +142,7 @@ impl Frame {
             if self.has_block_checksums {
                 let (stored, after) = rest.split_first_chunk().ok_or_else(ended)?;
                 if XxHash32::oneshot(0, block) != u32::from_le_bytes(*stored) {
-                    return Err(io::Error::other("the checksum of a block is wrong"));
+                    return Err(io::Error::other("block checksum mismatch"));
                 }
                 rest = after;
             }
@@ -168,20 +171,21 @@ impl Frame {
     }
 }
 
-/// As it is.
+/// Copies an uncompressed block to `out`.
 fn copy(block: &[u8], out: &mut [u8]) -> io::Result<usize> {
     let place =
-        out.get_mut(..block.len()).ok_or_else(|| io::Error::other("a block is longer than it may be"))?;
+        out.get_mut(..block.len()).ok_or_else(|| io::Error::other("block exceeds the maximum block size"))?;
     place.copy_from_slice(block);
     Ok(block.len())
 }
 
-/// Whether blocks of a frame refer to those before them. No client in Java reads such a frame, nor does Kafka.
+/// Returns whether the frame's blocks may refer to earlier blocks. Neither Kafka nor its Java clients can
+/// read such a frame.
 pub(crate) fn has_linked_blocks(frame: &[u8]) -> bool {
     frame.get(MAGIC_LEN).is_some_and(|flags| flags & INDEPENDENT_FLAG == 0)
 }
 
-/// Where the header checksum of `frame` lies.
+/// Returns the position of the header checksum in `frame`.
 fn checksum_at(frame: &[u8]) -> usize {
     let flags = frame.get(MAGIC_LEN).copied().unwrap_or_default();
     let content_size = if flags & CONTENT_SIZE_FLAG == 0 { 0 } else { 8 };
@@ -189,7 +193,7 @@ fn checksum_at(frame: &[u8]) -> usize {
     SHORT_CHECKSUM_AT + content_size + dictionary
 }
 
-/// The checksum of the header's bytes from `from` on, which lies at `at`.
+/// Computes the header checksum over `frame[from..at]`, where `at` is the position of the checksum byte.
 fn checksum(frame: &[u8], at: usize, from: usize) -> u8 {
     let [_, checksum, ..] = XxHash32::oneshot(0, frame.get(from..at).unwrap_or_default()).to_le_bytes();
     checksum

@@ -1,5 +1,5 @@
-//! What compressed bytes hold, piece by piece, in memory that the thread keeps for the next batch: one of any size takes
-//! none of its own.
+//! Streaming decompression, one piece at a time. Each thread reuses its buffer and decoders, so a batch of
+//! any size normally needs no allocation.
 
 use std::cell::Cell;
 use std::io;
@@ -13,20 +13,21 @@ use super::snappy::Blocks;
 use super::zstd::Frames;
 use crate::{Compression, RecordsError, memory::Claim};
 
-/// Bytes of a piece, where the data does not say how long its blocks are.
+/// Size of a piece in bytes, for codecs that do not declare a block size.
 const PIECE_LEN: usize = 64 * 1024;
-/// The largest buffer that a thread keeps: LZ4's largest block. Zstandard's context is held to the same.
+/// Size of the largest buffer or Zstandard context that a thread keeps for reuse, in bytes. Equals LZ4's
+/// largest block size.
 const MOST_KEPT: usize = 4 << 20;
-/// The same in a process with a memory limit, which may have many threads.
+/// Replaces `MOST_KEPT` in a process with a memory limit, which may have many threads.
 const MOST_KEPT_IF_LIMITED: usize = 256 << 10;
-/// The largest window of a zstd frame that is taken, as a power of two: what `zstd -22` writes.
+/// Base-2 logarithm of the largest accepted Zstandard window. `zstd -22` uses this size.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 thread_local! {
     static KEPT: Cell<Kept> = Cell::default();
 }
 
-/// What decoders need, and a thread has for the next batch.
+/// The buffer and decoders that a thread reuses between batches.
 #[derive(Default)]
 struct Kept {
     piece: Vec<u8>,
@@ -35,7 +36,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// A context for Zstandard that remembers nothing.
+    /// Creates the Zstandard context if needed, and resets it for a new stream.
     fn begin_zstd(&mut self) -> Result<(), usize> {
         if self.zstd.is_none() {
             let mut context = DCtx::create();
@@ -46,30 +47,31 @@ impl Kept {
     }
 }
 
-/// Why there is no further piece.
+/// An error from decompressing the next piece.
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// The data says itself that it holds more than it may.
+    /// The data declares or reaches a size above the limit.
     TooLarge,
-    /// It is not what the codec writes.
+    /// The data is not valid for the codec.
     Unreadable(io::Error),
-    /// The process has too little memory for it.
+    /// The data needs more memory than the process allows for one batch.
     BeyondMemory(RecordsError),
 }
 
-/// What has to fit the memory that one batch may take.
+/// Selects which size is checked against the per-batch memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Memory {
-    /// Nothing: what a log holds is read whatever it takes, for a refusal would look like damage.
+    /// No check. Batches in a log must be readable at any size, because a failure would look like corruption.
     Unchecked,
-    /// What the decoder holds at a time.
+    /// The memory that the decoder holds at one time.
     Decoder,
-    /// All that is decompressed, which will be needed at once later on.
+    /// The total decompressed size, for batches that must later be held in memory whole.
     Whole,
 }
 
 impl Memory {
-    /// Waits until the decoder may hold `held` bytes, of `total` that it has decompressed.
+    /// Checks the limit, then waits until the decoder may hold `held` bytes. `total` is the number of bytes
+    /// decompressed so far.
     fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), Stop> {
         let checked = match self {
             Memory::Unchecked => 0,
@@ -88,12 +90,12 @@ impl From<io::Error> for Stop {
     }
 }
 
-/// The data ends where it must not.
+/// Returns the error for truncated compressed data.
 pub(super) fn ended() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the data ends too early")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "compressed data is truncated")
 }
 
-/// What the codec has come to.
+/// Codec-specific decoder state.
 enum Decoder {
     Plain,
     Gzip(Members),
@@ -102,17 +104,17 @@ enum Decoder {
     Zstd(Frames),
 }
 
-/// The bytes that `input` holds, of which one piece is there at a time.
+/// A streaming decompressor that holds one piece of the output at a time.
 pub(crate) struct Pieces<'a> {
     codec: Compression,
     decoder: Decoder,
-    /// What has not been decompressed yet.
+    /// The input that remains to be decompressed.
     input: &'a [u8],
-    /// The piece, where nothing is compressed.
+    /// The current piece, if the input is uncompressed.
     plain: &'a [u8],
-    /// Its length, where something is.
+    /// Length of the current piece, if the input is compressed.
     len: usize,
-    /// How much more there may be.
+    /// Number of output bytes that remain before the limit.
     left: usize,
     limit: usize,
     kept: Kept,
@@ -121,10 +123,11 @@ pub(crate) struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    /// Begins with no piece. `input` may hold `limit` bytes.
+    /// Creates a decompressor that produces at most `limit` bytes. Call [`Pieces::advance`] to get the first
+    /// piece.
     ///
     /// # Errors
-    /// As [`Pieces::advance`].
+    /// Fails like [`Pieces::advance`].
     pub(crate) fn new(
         codec: Compression,
         input: &'a [u8],
@@ -149,7 +152,7 @@ impl<'a> Pieces<'a> {
         Ok(pieces)
     }
 
-    /// Refuses what does not fit, in a process with a memory limit.
+    /// Selects the memory check. It applies only in a process with a memory limit.
     pub(crate) fn within_memory(mut self, memory: Memory) -> Self {
         self.memory = memory;
         self
@@ -181,7 +184,7 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// The piece that is there.
+    /// Returns the current piece.
     pub(crate) fn piece(&self) -> &[u8] {
         match self.decoder {
             Decoder::Plain => self.plain,
@@ -189,11 +192,11 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// Has the next piece in place of the last one; false at the end.
+    /// Replaces the current piece with the next one. Returns `false` at the end of the data.
     ///
     /// # Errors
-    /// [`RecordsError::Decompress`] for what the codec cannot read, [`RecordsError::DecompressedTooLarge`] beyond the
-    /// limit.
+    /// Returns [`RecordsError::Decompress`] for invalid data, and [`RecordsError::DecompressedTooLarge`] if
+    /// the output exceeds the limit.
     pub(crate) fn advance(&mut self) -> Result<bool, RecordsError> {
         let len = self.read().map_err(|stop| self.refusal(stop))?;
         self.left = self.left.checked_sub(len).ok_or_else(|| self.refusal(Stop::TooLarge))?;
@@ -207,7 +210,8 @@ impl<'a> Pieces<'a> {
         Ok(len > 0)
     }
 
-    /// What the decoder holds after `total` bytes. Zstandard's window takes memory as it fills.
+    /// Returns the memory that the decoder holds after `total` bytes of output. Zstandard's window uses
+    /// memory only as it fills.
     fn held_bytes(&self, total: usize) -> usize {
         match (&self.decoder, &self.kept.zstd) {
             (Decoder::Zstd(_), Some(context)) => context.sizeof().min(total),
@@ -247,15 +251,15 @@ impl Drop for Pieces<'_> {
             kept.piece = Vec::new();
         }
         kept.zstd = kept.zstd.filter(|context| context.sizeof() <= most);
-        // A thread that ends keeps nothing.
+        // This fails only while the thread is exiting, when there is nothing to reuse.
         let _ = KEPT.try_with(|place| place.set(kept));
     }
 }
 
-/// A buffer of at least `len` bytes, of any content.
+/// Grows `piece` to at least `len` bytes and returns it. Its contents are unspecified.
 pub(super) fn room(piece: &mut Vec<u8>, len: usize) -> &mut [u8] {
     if piece.len() < len {
-        // Fresh memory costs nothing until it is written to.
+        // Allocate instead of resizing, because new zeroed pages cost nothing until they are written.
         *piece = vec![0; len];
     }
     piece

@@ -1,7 +1,9 @@
-//! Snappy as Kafka's clients write it: xerial's framing (Java, Python) or one raw block (librdkafka).
+//! The Snappy codec as Kafka clients use it: with xerial framing (Java, Python) or as one raw block
+//! (librdkafka).
 //!
-//! The framing is a 16-byte header (magic, version, oldest compatible version) and blocks, each with its length as
-//! a big-endian `i32`. Streams may be concatenated, header and all.
+//! The framing is a 16-byte header (magic, version, oldest compatible version), followed by blocks that are
+//! each prefixed with their length as a big-endian `i32`. Streams may be concatenated, including their
+//! headers.
 
 use std::io;
 
@@ -11,9 +13,9 @@ const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_LEN: usize = 16;
 /// Version, and oldest compatible version.
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
-/// Input bytes of one block, as snappy-java has it.
+/// Uncompressed size of a block in bytes, as in snappy-java.
 const BLOCK_LEN: usize = 32 * 1024;
-/// Bytes that one compressed byte stands for at most: a copy of 64 takes three.
+/// Upper bound of the compression ratio: at best, 3 bytes encode a copy of 64 bytes.
 const MOST_GROWTH: usize = 22;
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
@@ -29,7 +31,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The blocks of framed data, or all of it where it is one raw block.
+/// The state of decoding framed blocks or a single raw block.
 #[derive(Debug)]
 pub(super) struct Blocks {
     is_framed: bool,
@@ -40,7 +42,8 @@ impl Blocks {
         Self { is_framed: input.starts_with(&MAGIC) }
     }
 
-    /// Decompresses the next block, of at most `most` bytes, once `claim` has granted its length; 0 at the end.
+    /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the data. The size
+    /// must not exceed `most`, and `claim` must grant it first.
     pub(super) fn read(
         &self,
         input: &mut &[u8],
@@ -55,7 +58,7 @@ impl Blocks {
                 return Err(Stop::TooLarge);
             }
             if len > block.len().saturating_mul(MOST_GROWTH) {
-                return Err(io::Error::other("a block says that it holds more than it can").into());
+                return Err(io::Error::other("block declares an impossible decompressed size").into());
             }
             if len > 0 {
                 claim(len)?;
@@ -67,7 +70,7 @@ impl Blocks {
     }
 }
 
-/// Takes the next block off framed data, with all headers before it.
+/// Splits the next block off framed data, skipping any stream headers before it.
 fn next_block<'a>(input: &mut &'a [u8]) -> io::Result<&'a [u8]> {
     while input.starts_with(&MAGIC) {
         *input = input.get(HEADER_LEN..).ok_or_else(ended)?;

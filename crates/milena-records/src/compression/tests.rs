@@ -60,7 +60,7 @@ fn gzip_members_are_read_one_after_the_other() {
     assert_eq!(decompress(Compression::Gzip, &twice, 2, Lz4Header::Standard).unwrap(), b"ab");
 }
 
-/// Words in an order that only a longer search finds again.
+/// Returns pseudorandom words, which compress better at higher levels.
 fn text() -> Vec<u8> {
     let mut state = 1_u32;
     let word = |n: u32| format!("word{} ", (n >> 16) % 500);
@@ -86,7 +86,7 @@ fn levels_count() {
     assert!(size(Compression::Gzip, 9) < size(Compression::Gzip, 1));
     assert!(size(Compression::Zstd, 19) < size(Compression::Zstd, 1));
     assert!(size(Compression::Zstd, 1) < size(Compression::Zstd, -100));
-    // 9 is the fast compressor, as in Kafka; the others search for longer.
+    // As in Kafka, level 9 selects the fast compressor and all other levels select high compression.
     assert!(size(Compression::Lz4, 12) < size(Compression::Lz4, 3));
     assert!(size(Compression::Lz4, 3) < size(Compression::Lz4, 9));
     let default = compressed(Compression::Lz4, &input, Lz4Header::Standard);
@@ -135,7 +135,7 @@ proptest! {
     ) {
         for codec in Compression::ALL {
             for header in HEADERS {
-                // A valid beginning takes the decoder past its magic numbers.
+                // Start with valid bytes so that the decoder gets past its magic number.
                 let mut input = compressed(codec, b"some text that is some text", header);
                 input.truncate(keep);
                 input.extend_from_slice(&noise);

@@ -1,4 +1,4 @@
-//! Zstandard frames (RFC 8878), one after the other.
+//! The Zstandard codec (RFC 8878), including streams of several frames.
 
 use std::io::{self, Write};
 
@@ -13,14 +13,14 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> i
     encoder.finish().map(drop)
 }
 
-/// Where reading has come to.
+/// The state of decoding a sequence of frames.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     is_within: bool,
 }
 
 impl Frames {
-    /// Decompresses into `out`; 0 at the end.
+    /// Decompresses into `out` and returns the number of bytes written, or 0 at the end of the stream.
     pub(super) fn read(
         &mut self,
         context: &mut DCtx<'_>,

@@ -1,4 +1,4 @@
-//! From what a log holds to a message set.
+//! Down-conversion from log entries to a message set.
 
 use bytes::Bytes;
 
@@ -7,20 +7,23 @@ use crate::{Batch, BatchHeader, Batches, Compression, Record, RecordsError, comp
 
 use super::{Message, MessageFormat};
 
-/// Converts the whole batches of `batches` to a message set, for Fetch 0 to 3. A batch that is cut short at the end
-/// is left out.
+/// Converts the complete batches in `batches` to a message set, for Fetch v0 to v3. A truncated last batch is
+/// ignored.
 ///
-/// Messages that a log holds from before there were batches stay as they are, but for those of magic 1 where magic 0 is
-/// asked for. Keys, values, offsets and codecs stay; headers and control batches go, and so does the timestamp for magic 0.
-/// A compressed batch becomes one wrapper with all its records. Of an uncompressed batch, records below
-/// `first_offset` are left out, because librdkafka takes a set to begin where it asked. The result may be empty
-/// although there were batches: the caller then goes on behind them. All batches together decompress to at most
-/// `limit` bytes.
+/// - Legacy messages are copied unchanged, unless they have magic 1 and magic 0 is requested.
+/// - Keys, values, offsets and codecs are preserved. Headers and control batches are dropped, as are
+///   timestamps for magic 0.
+/// - A compressed batch becomes one wrapper with all its records.
+/// - In an uncompressed batch, records below `first_offset` are dropped, because librdkafka assumes that a
+///   message set starts at the requested offset.
+///
+/// The result may be empty even though there were batches. The caller must then continue after them. `limit`
+/// bounds the total decompressed size of all batches, in bytes.
 ///
 /// # Errors
-/// [`RecordsError::CompressionNotAllowed`] for zstd, which no reader of message sets knows; otherwise what reading
-/// a batch meets, checksums left aside. A batch behind converted ones is no error: the set ends before it, and the
-/// client meets the error when it asks for that offset.
+/// Returns [`RecordsError::CompressionNotAllowed`] for zstd, which old clients cannot read, and any error
+/// from reading a batch. Checksums are not verified. If earlier batches were already converted, the result
+/// ends before the failing batch instead, and the client gets the error when it fetches that offset.
 pub fn down_convert(
     batches: &[u8],
     format: MessageFormat,
@@ -45,7 +48,7 @@ pub fn down_convert(
 struct Conversion {
     format: MessageFormat,
     first_offset: i64,
-    /// What batches may still decompress to.
+    /// Remaining decompression budget, in bytes.
     limit: usize,
     out: Vec<u8>,
 }
@@ -93,10 +96,10 @@ impl Conversion {
                 MessageFormat::V1 => record.offset.saturating_sub(first),
             };
             self.message(&batch.header, &record, inner_offset).write(&mut inner_set)?;
-            // Small records are several times as long as messages.
+            // Small records are several times larger when encoded as messages.
             claim.grow_to(inner_set.len())?;
         }
-        // A batch that compaction has emptied becomes nothing.
+        // A batch that compaction has emptied produces no wrapper.
         let Some((_, last)) = offsets else { return Ok(()) };
         let mut value = Vec::new();
         compression::compress(codec.into(), &inner_set, &mut value, self.format.lz4_header())?;

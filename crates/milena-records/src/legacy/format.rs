@@ -1,4 +1,4 @@
-//! The two formats of messages, and in what they differ.
+//! The two legacy message formats and their differences.
 
 use crate::attributes::TIMESTAMP_TYPE_BIT;
 use crate::compression::Lz4Header;
@@ -7,14 +7,14 @@ use crate::{Attributes, Compression, TimestampType};
 /// The format of a message set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MessageFormat {
-    /// Magic 0: Fetch 0 and 1, Produce 0 and 1.
+    /// Magic 0, used by Fetch v0 and v1 and by Produce v0 and v1.
     V0,
-    /// Magic 1: Fetch 2 and 3, Produce 2.
+    /// Magic 1, used by Fetch v2 and v3 and by Produce v2.
     V1,
 }
 
 impl MessageFormat {
-    /// The magic byte.
+    /// Returns the magic byte.
     #[must_use]
     pub const fn magic(self) -> i8 {
         match self {
@@ -23,7 +23,7 @@ impl MessageFormat {
         }
     }
 
-    /// The format with this magic byte, if it is one.
+    /// Returns the format with this magic byte, if there is one.
     #[must_use]
     pub const fn from_magic(magic: i8) -> Option<Self> {
         match magic {
@@ -33,7 +33,7 @@ impl MessageFormat {
         }
     }
 
-    /// The attributes of a message of this format.
+    /// Returns the attributes for a message in this format.
     pub(super) fn attributes(self, codec: Compression, timestamp_type: TimestampType) -> Attributes {
         let attributes = Attributes::default().with_compression(codec).with_timestamp_type(timestamp_type);
         match self {
@@ -42,7 +42,7 @@ impl MessageFormat {
         }
     }
 
-    /// Which header checksum LZ4 frames have in this format.
+    /// Returns the variant of the LZ4 header checksum that this format uses.
     pub(super) const fn lz4_header(self) -> Lz4Header {
         match self {
             Self::V0 => Lz4Header::Kafka08,

@@ -1,4 +1,4 @@
-//! One message, read in place or written.
+//! Reads legacy messages in place, and writes them.
 
 use crate::header::{LOG_OVERHEAD, MAGIC_V2, NO_TIMESTAMP};
 use crate::reader::Reader;
@@ -6,36 +6,37 @@ use crate::{Attributes, Fault, RecordsError, TimestampType, crc, entry_len, magi
 
 use super::MessageFormat;
 
-/// Where the length field lies.
+/// Position of the length field.
 const LENGTH_AT: usize = 8;
-/// Where the CRC-32 lies.
+/// Position of the CRC-32.
 const CRC_AT: usize = LOG_OVERHEAD;
-/// Where the bytes that the CRC covers begin: at the magic.
+/// Position of the magic, which is the first byte that the CRC covers.
 const COVERED_FROM: usize = CRC_AT + 4;
 
 /// One message, which may be a wrapper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// Its offset. Inside a wrapper of magic 1 it is relative to the first inner message; a wrapper has that of its
-    /// last inner message. Producers write what they like.
+    /// The offset field. Inside a wrapper with magic 1, it is relative to the first inner message. A wrapper
+    /// has the offset of its last inner message. Producers may send any value.
     pub offset: i64,
     /// Magic 0 or 1.
     pub format: MessageFormat,
     /// Codec and timestamp type.
     pub attributes: Attributes,
-    /// Its timestamp in milliseconds; [`NO_TIMESTAMP`] for magic 0.
+    /// Timestamp in milliseconds, or [`NO_TIMESTAMP`] for magic 0.
     pub timestamp: i64,
-    /// Its key, which may be null.
+    /// The key, which may be null.
     pub key: Option<&'a [u8]>,
-    /// Its value, which may be null. For a wrapper, the compressed set.
+    /// The value, which may be null. For a wrapper, this is the compressed message set.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> Message<'a> {
-    /// Reads the message at the start of `bytes`, checks its CRC, and gives its size too.
+    /// Parses the message at the start of `bytes` and verifies its CRC. Returns the message and its size in
+    /// bytes.
     ///
     /// # Errors
-    /// [`RecordsError::Incomplete`]; a length, magic, CRC or field that is wrong.
+    /// Fails if the message is truncated or has an invalid length, magic, CRC or field.
     pub fn parse(bytes: &'a [u8]) -> Result<(Self, usize), RecordsError> {
         let size = entry_len(bytes)?;
         let entry =
@@ -46,7 +47,7 @@ impl<'a> Message<'a> {
         Ok((Self::unchecked(entry)?, size))
     }
 
-    /// The message that `entry` is, whatever its CRC says.
+    /// Parses `entry` as exactly one message, without verifying its CRC.
     pub(super) fn unchecked(entry: &'a [u8]) -> Result<Self, RecordsError> {
         let format = magic_of(entry)
             .and_then(MessageFormat::from_magic)
@@ -71,7 +72,7 @@ impl<'a> Message<'a> {
         }
     }
 
-    /// Whose clock the timestamp comes from. Magic 0 knows no difference.
+    /// Returns the timestamp type, which is always `CreateTime` for magic 0.
     #[must_use]
     pub fn timestamp_type(&self) -> TimestampType {
         match self.format {
@@ -87,7 +88,7 @@ impl<'a> Message<'a> {
     pub fn write(&self, out: &mut Vec<u8>) -> Result<(), RecordsError> {
         let start = out.len();
         out.extend_from_slice(&self.offset.to_be_bytes());
-        // Length and CRC are known at the end.
+        // Placeholders for the length and CRC, which are filled in below.
         out.extend_from_slice(&[0; 8]);
         out.extend_from_slice(&self.format.magic().to_be_bytes());
         let [_, attributes] = self.attributes.0.to_be_bytes();
@@ -138,14 +139,15 @@ fn length_field(size: usize) -> Result<i32, RecordsError> {
     i32::try_from(size).map_err(|_| RecordsError::TooLarge { size, limit: crate::MAX_LENGTH })
 }
 
-/// The messages of a set as they lie there; wrappers are not opened. It ends after the first error.
+/// An iterator over the messages of a message set. It does not decompress wrappers, and ends after the first
+/// error.
 #[derive(Debug, Clone)]
 pub struct MessageSet<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> MessageSet<'a> {
-    /// The messages of `bytes`.
+    /// Creates an iterator over the messages in `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }

@@ -1,5 +1,7 @@
-//! Messages where batches are expected. Kafka before 0.11 wrote them, and a log keeps them as they are until they are
-//! deleted or compacted: each counts as a batch there, of an unknown leader epoch and no producer.
+//! Reads legacy messages in a log as if they were batches.
+//!
+//! Kafka before 0.11 wrote such messages, and a log keeps them unchanged until they are deleted or compacted.
+//! Each message counts as one batch with an unknown leader epoch and no producer ID.
 
 use crate::attributes::{COMPRESSION_MASK, TIMESTAMP_TYPE_BIT};
 use crate::compression::{self, Pieces};
@@ -17,11 +19,14 @@ use crate::{
 use super::{Message, MessageFormat, MessageSet};
 
 impl BatchHeader {
-    /// The header that a message of magic 0 or 1 has as a batch. `prefix` need not reach beyond its timestamp. Of a wrapper
-    /// it tells the last offset, which counts as the only one until [`BatchHeader::beginning_at`].
+    /// Returns a batch header that represents a message with magic 0 or 1. `prefix` only needs to include the
+    /// timestamp.
+    ///
+    /// A wrapper stores only its last offset, so the header covers just that offset until
+    /// [`BatchHeader::beginning_at`] extends it.
     ///
     /// # Errors
-    /// [`RecordsError::Incomplete`], or a magic or length that no message has.
+    /// Fails if `prefix` is too short, or if the magic or length is invalid for a message.
     pub fn of_message(prefix: &[u8]) -> Result<Self, RecordsError> {
         let needed = entry_len(prefix)?;
         let magic = magic_of(prefix).unwrap_or(MAGIC_V2);
@@ -58,19 +63,21 @@ impl BatchHeader {
         })
     }
 
-    /// Whether this stands for a message of magic 0 or 1.
+    /// Returns whether this header represents a message with magic 0 or 1.
     #[must_use]
     pub const fn is_message(&self) -> bool {
         self.magic < MAGIC_V2
     }
 
-    /// Whether this stands for a compressed message, which holds others.
+    /// Returns whether this header represents a wrapper, that is, a compressed message that contains other
+    /// messages.
     #[must_use]
     pub const fn is_wrapper(&self) -> bool {
         self.is_message() && self.attributes.is_compressed()
     }
 
-    /// The header of a wrapper that holds nothing below the offset `first`. Other messages stay as they are.
+    /// Returns a wrapper's header with its base offset set to `first` and its last offset unchanged. Returns
+    /// any other header unchanged.
     #[must_use]
     pub fn beginning_at(self, first: i64) -> Self {
         let delta = self.last_offset().checked_sub(first).and_then(|delta| i32::try_from(delta).ok());
@@ -81,20 +88,20 @@ impl BatchHeader {
     }
 }
 
-/// The message at the start of `bytes`, as a batch.
+/// Parses the message at the start of `bytes` as a batch.
 pub(crate) fn parse_message(bytes: &[u8]) -> Result<Batch<'_>, RecordsError> {
     let header = BatchHeader::of_message(bytes)?;
     let batch = Batch::with_header(header, bytes)?;
     if !header.is_wrapper() {
         return Ok(batch);
     }
-    // Of one that cannot be opened its last offset is all that is known.
+    // If the wrapper cannot be decompressed, only its last offset is known.
     let first = Wrapper::of(batch.bytes).and_then(|wrapper| wrapper.first_offset());
     Ok(Batch { header: first.map_or(header, |first| header.beginning_at(first)), ..batch })
 }
 
-/// The records of a message, encoded as in a batch of magic 2 without compression, and the header that goes with them.
-/// Offsets and times are those that they have. A wrapper is decompressed to at most `limit` bytes.
+/// Re-encodes the contents of a message as uncompressed records with magic 2, and returns them with a
+/// matching header. Offsets and timestamps are preserved. A wrapper is decompressed to at most `limit` bytes.
 pub(crate) fn records_of_message(bytes: &[u8], limit: usize) -> Result<(BatchHeader, Vec<u8>), RecordsError> {
     let outer = Message::unchecked(bytes)?;
     let codec = outer.attributes.compression()?;
@@ -125,7 +132,7 @@ pub(crate) fn records_of_message(bytes: &[u8], limit: usize) -> Result<(BatchHea
     Ok((BatchHeader { attributes: header.attributes.with_compression(codec), ..header }, encoded))
 }
 
-/// The offset that the last message of a set says.
+/// Returns the offset field of the last message in `set`.
 fn last_offset_in(mut set: &[u8]) -> Result<i64, RecordsError> {
     let mut last = None;
     while !set.is_empty() {
@@ -140,7 +147,7 @@ struct Wrapper<'a> {
     offset: i64,
     format: MessageFormat,
     codec: Compression,
-    /// The messages in it.
+    /// The compressed inner message set.
     set: &'a [u8],
 }
 
@@ -155,7 +162,8 @@ impl<'a> Wrapper<'a> {
         Ok(Self { offset, format, codec, set })
     }
 
-    /// What the offsets of the messages in it lack, where the last one says `last`: those of magic 1 are relative.
+    /// Returns the amount to add to inner offsets to make them absolute, given the last inner offset. Only
+    /// magic 1 uses relative offsets.
     fn shift(&self, last: i64) -> i64 {
         match self.format {
             MessageFormat::V0 => 0,
@@ -163,7 +171,7 @@ impl<'a> Wrapper<'a> {
         }
     }
 
-    /// The offset of the first message in it. Nothing of what is decompressed is kept.
+    /// Returns the absolute offset of the first inner message, without keeping the decompressed data.
     fn first_offset(&self) -> Result<i64, RecordsError> {
         let pieces = Pieces::new(self.codec, self.set, MAX_LENGTH, self.format.lz4_header())?;
         let mut set = Input::new(pieces);

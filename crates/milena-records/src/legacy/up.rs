@@ -1,4 +1,4 @@
-//! From a produced message set to one batch of magic 2.
+//! Up-conversion from a produced message set to one batch with magic 2.
 
 use bytes::Bytes;
 
@@ -6,16 +6,19 @@ use crate::{BatchBuilder, Compression, Fault, RecordsError, TimestampType, compr
 
 use super::{Message, MessageFormat, MessageSet};
 
-/// Converts what a client produced with Produce 0 to 2 into one batch of magic 2 at base offset 0, which
-/// [`crate::validate_produce`] then checks like any other.
+/// Converts a message set from Produce v0 to v2 into one batch with magic 2 and base offset 0, which
+/// [`crate::validate_produce`] then checks like any other batch.
 ///
-/// Offsets in the set mean nothing, as in Kafka. Messages of magic 0 have no timestamp. The batch gets the last
-/// codec that is found in the set; wrappers may stand beside plain messages, which Kafka refuses and old clients
-/// do not notice. All wrappers together decompress to at most `limit` bytes.
+/// As in Kafka, the offsets in the set are ignored. Messages with magic 0 get no timestamp. The batch uses
+/// the codec of the last wrapper. Unlike Kafka, this accepts a mix of wrappers and uncompressed messages,
+/// which makes no difference to old clients. `limit` bounds the total decompressed size of all wrappers, in
+/// bytes.
 ///
 /// # Errors
-/// No messages; magic 2, or two magics in one set; a message that is cut short, malformed or has another CRC; a
-/// wrapper in a wrapper; LogAppendTime; what the codecs refuse, and zstd, which came after message sets.
+/// Fails if:
+/// - the set is empty, has magic 2, or mixes magics;
+/// - a message is truncated, is malformed, has a wrong CRC, or uses `LogAppendTime`;
+/// - a wrapper is nested, cannot be decompressed, or uses zstd, which message sets do not support.
 pub fn up_convert(message_set: &[u8], limit: usize) -> Result<Bytes, RecordsError> {
     let claim = Claim::open();
     claim.grow_to(message_set.len())?;
@@ -30,11 +33,11 @@ pub fn up_convert(message_set: &[u8], limit: usize) -> Result<Bytes, RecordsErro
 
 struct Conversion {
     batch: BatchBuilder,
-    /// The magic of the first message, which all others must have.
+    /// The format of the first message, which all other messages must share.
     format: Option<MessageFormat>,
-    /// The last codec that was found.
+    /// The codec of the last wrapper so far.
     codec: Compression,
-    /// What wrappers may still decompress to.
+    /// Remaining decompression budget, in bytes.
     limit: usize,
 }
 

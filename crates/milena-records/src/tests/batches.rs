@@ -1,7 +1,7 @@
 use super::{LIMIT, batch_at, produced, with_header, with_records};
 use crate::{Batch, Batches, Compression, Fault, HEADER_LEN, RecordsError};
 
-/// Where the CRC lies. What is before it is not covered.
+/// Position of the CRC. It does not cover the bytes before it.
 const CRC_AT: usize = 17;
 
 #[test]

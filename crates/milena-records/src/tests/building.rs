@@ -9,7 +9,7 @@ fn nullable() -> impl Strategy<Value = Option<Vec<u8>>> {
 
 prop_compose! {
     fn any_record()(
-        // The gap to the record before, as compaction leaves it.
+        // The distance from the previous record's offset. Compaction leaves such gaps.
         offset in 1..1000_i64,
         timestamp: i64,
         key in nullable(),
@@ -140,7 +140,7 @@ fn the_rest_of_a_batch_keeps_its_place_and_its_times() {
         let record = records.iter().next().unwrap().unwrap();
         assert_eq!((record.offset, record.timestamp), (8, if stamped { 9_000 } else { 1_001 }));
 
-        // What is left of the rest keeps the horizon; nothing left is a header that knows the producer.
+        // A builder without records fails, and the emptied header preserves the producer state.
         let again = BatchBuilder::rest_of(&batch.header).unwrap();
         assert_eq!(again.clone().build(), Err(RecordsError::Empty));
         let emptied = batch.header.emptied();

@@ -39,7 +39,7 @@ proptest! {
     #[test]
     fn a_header_is_read_as_it_was_written(header in any_header()) {
         prop_assert_eq!(BatchHeader::parse(&header.to_bytes()), Ok(header));
-        // None of these overflow, whatever the fields.
+        // None of these may overflow, whatever the field values.
         let _ = (header.last_offset(), header.next_offset(), header.last_sequence(), header.size_in_bytes());
     }
 
@@ -101,7 +101,7 @@ fn entries_of_every_magic_have_a_length() {
         assert_eq!(entry_len(&prefix(i32::MAX, magic)), Ok(0x7fff_ffff + 12));
     }
     assert_eq!(entry_len(&prefix(100, 3)), Err(RecordsError::UnknownMagic { magic: 3 }));
-    // Zeros, as in space that was reserved but not written, are told from a torn write early.
+    // Zeros, as in preallocated space, are recognized as invalid rather than as a torn write.
     assert_eq!(entry_len(&[0; 12]), Err(RecordsError::LengthTooSmall { length: 0, minimum: 14 }));
     assert_eq!(entry_len(&prefix(100, 2)[..16]), Err(RecordsError::Incomplete { needed: 17, available: 16 }));
 }

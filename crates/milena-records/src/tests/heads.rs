@@ -1,4 +1,4 @@
-//! Records that are decompressed piece by piece are those that are there as a whole.
+//! Checks that streaming decompression yields the same records as decompressing the whole batch.
 
 use std::ops::ControlFlow;
 
@@ -26,7 +26,7 @@ proptest! {
     fn records_across_pieces_are_read(
         records in prop::collection::vec((any::<bool>(), 0_usize..60_000, 0_usize..300, any::<i32>()), 1..30),
     ) {
-        // Of many pieces, each of which ends somewhere in a record.
+        // Make the batch span many pieces, so that piece boundaries fall inside records.
         let filler: Vec<u8> = (0_u32..60_000).map(|at| at.wrapping_mul(2_654_435_761).to_le_bytes()[3]).collect();
         for codec in Compression::ALL {
             let mut batch = BatchBuilder::new(5).compression(codec);

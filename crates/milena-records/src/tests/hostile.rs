@@ -1,4 +1,4 @@
-//! Nothing that is read may panic, loop for ever or outgrow its limit.
+//! Checks that no input causes a panic or an infinite loop, or exceeds the decompression limit.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,7 @@ use crate::{
 
 const LIMIT: usize = 10_000;
 
-/// Feeds `bytes` to everything that reads.
+/// Passes `bytes` to every parser.
 fn read_everything(bytes: &[u8]) {
     let _ = (entry_len(bytes), magic_of(bytes), BatchHeader::parse(bytes));
     for batch in Batches::new(bytes).flatten() {
@@ -41,7 +41,7 @@ fn any_codec() -> impl Strategy<Value = Compression> {
     prop::sample::select(Compression::ALL.to_vec())
 }
 
-/// Bytes to put in place of others.
+/// Generates positions and replacement bytes.
 fn edits() -> impl Strategy<Value = Vec<(prop::sample::Index, u8)>> {
     prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)
 }
@@ -95,7 +95,7 @@ proptest! {
             read_everything(&damaged[..cut.index(damaged.len())]);
             apply(&edits, &mut damaged);
             read_everything(&damaged);
-            // The same with the first message's CRC made good, so that what is behind the check is reached.
+            // Repeat with the first message's CRC fixed, to reach the code after the CRC check.
             if let Ok(size) = entry_len(&damaged) && size <= damaged.len() {
                 let crc = crate::crc::crc32(&damaged[16..size]).to_be_bytes();
                 damaged[12..16].copy_from_slice(&crc);

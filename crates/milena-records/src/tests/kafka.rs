@@ -1,4 +1,4 @@
-//! Bytes that Apache Kafka wrote: `vectors/Vectors.java` says how.
+//! Tests against bytes that Apache Kafka wrote. `vectors/Vectors.java` generates them.
 
 use std::ops::ControlFlow;
 
@@ -18,7 +18,7 @@ struct Vector {
     bytes: Vec<u8>,
 }
 
-/// All vectors of one magic.
+/// Returns all test vectors whose name starts with `magic`.
 fn vectors(magic: &str) -> Vec<Vector> {
     let of_magic = VECTORS.lines().filter(|line| line.starts_with(magic));
     let parsed: Vec<_> = of_magic
@@ -105,7 +105,7 @@ fn kafkas_message_sets_are_converted_up() {
             let batch = up_convert(&vector.bytes, 5000).unwrap();
             assert_eq!(Batch::parse(&batch).unwrap().header.compression(), Ok(vector.codec));
             let mut records = records_of(&batch);
-            // A produced set starts at offset 0 wherever it says that it starts.
+            // Up-conversion ignores the offsets in the set and starts at 0.
             records.iter_mut().for_each(|record| record.offset += 100);
             assert_eq!(records, expected(known_times, false), "{}", vector.name);
         }
@@ -147,7 +147,7 @@ fn kafkas_messages_in_a_log_are_read_like_batches() {
                 all.iter().map(|record| (record.offset, record.timestamp, record.key.is_some())).collect();
             assert_eq!((&records, &converted, &heads), (&all, &all, &expected_heads), "{name}");
 
-            // Clients of that format, and those of a later one, get them as they are; others what they can read.
+            // Messages are passed through unchanged unless the client needs an older format.
             assert_eq!(
                 down_convert(&vector.bytes, MessageFormat::V1, 0, 5000).unwrap(),
                 vector.bytes,

@@ -6,7 +6,7 @@ use crate::{
     TIMESTAMP_TYPE_BIT, down_convert, up_convert,
 };
 
-/// A message inside a wrapper, or one that stands alone.
+/// An uncompressed message, either standalone or from inside a wrapper.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Inner {
     pub offset: i64,
@@ -16,7 +16,7 @@ pub struct Inner {
     pub value: Option<Vec<u8>>,
 }
 
-/// A set with its wrappers opened.
+/// A message set with its wrappers decompressed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Opened {
     /// Offset, attributes and timestamp of each wrapper.
@@ -153,7 +153,7 @@ fn all_wrappers_share_one_limit() {
 fn every_flipped_bit_of_a_message_is_found() {
     for format in FORMATS {
         let bytes = bytes_of(&[Message { key: Some(b"k"), ..plain(format, b"value") }]);
-        // Offset and length are not covered; the length is, by the fields that must fill it.
+        // The CRC covers neither the offset nor the length, but a wrong length does not match the fields.
         for at in 8..bytes.len() {
             for bit in 0..8 {
                 let mut flipped = bytes.clone();

@@ -149,7 +149,7 @@ fn records_that_are_numbered_otherwise_are_numbered_anew() {
     let two = |header: BatchHeader| BatchHeader { record_count: 2, last_offset_delta: 1, ..header };
     for codec in Compression::ALL {
         let header = two(BatchHeader::parse(&produced(codec)).unwrap());
-        // Both say that they are the first.
+        // Both records have offset delta 0.
         let bytes = compressed(codec, header, &[12, 0, 0, 0, 1, 1, 0, 12, 0, 4, 0, 1, 1, 0]);
         assert!(!validate_produce(&bytes, &rules()).unwrap().is_numbered);
         let renumbered = Batch::parse(&bytes).unwrap().renumbered(codec, 100).unwrap();
@@ -176,7 +176,7 @@ fn data_that_no_client_of_kafka_can_read() {
     let whole = records_in(&produced(Compression::None));
     std::io::Write::write_all(&mut linked, &whole).unwrap();
     let error = validate_produce(&with_records(header, &linked.finish().unwrap()), &rules()).unwrap_err();
-    assert!(error.to_string().contains("refer to each other"), "{error}");
+    assert!(error.to_string().contains("linked blocks"), "{error}");
 }
 
 fn records_in(batch: &[u8]) -> Vec<u8> {
@@ -220,7 +220,7 @@ fn a_compressed_record_is_limited_by_its_own_size() {
         }
         let bytes = batch.build().unwrap();
         let limited = |limit| ProduceRules { max_decompressed_record_bytes: limit, ..rules() };
-        // Seven bytes of the last record are not its value.
+        // The last record has 7 bytes of overhead.
         assert!(validate_produce(&bytes, &limited(1_007)).is_ok());
         if codec == Compression::None {
             assert!(validate_produce(&bytes, &limited(1)).is_ok());
@@ -269,7 +269,7 @@ fn timestamps_out_of_range() {
         refused(&bytes, &early, only(0, too_old), KafkaError::InvalidTimestamp);
         assert!(validate_produce(&bytes, &ProduceRules { now_ms: 1100, ..early }).is_ok());
 
-        // With the broker's own clock the producer's does not matter.
+        // With `LogAppendTime`, the producer's timestamps are not checked.
         let append_time = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..late };
         assert!(validate_produce(&bytes, &append_time).is_ok());
     }
@@ -287,7 +287,7 @@ fn records_without_a_timestamp_are_never_out_of_range() {
 #[test]
 fn the_stored_timestamps_may_have_to_differ() {
     for codec in Compression::ALL {
-        // What Sarama, KafkaJS and no client writes.
+        // The values that Sarama and KafkaJS write, and one that no client writes.
         for said in [-1, 1001, NOW * 1_000_000] {
             let wrong = with_header(&produced(codec), |header| header.max_timestamp = said);
             let batch = validate_produce(&wrong, &rules()).unwrap();

@@ -1,17 +1,20 @@
-//! The memory limit of this process's control group, in versions 1 and 2.
+//! Reads the memory limit of this process's cgroup, for cgroup v1 and v2.
 
 use std::{fs::read_to_string, path::Path};
 
-/// Where control groups are mounted.
+/// The cgroup mount point.
 const MOUNT: &str = "/sys/fs/cgroup";
 
-/// The lowest limit of this process's group and of the groups above it, in bytes.
+/// Returns the lowest memory limit of this process's cgroup and its ancestors, in bytes.
 pub(super) fn group_limit() -> Option<usize> {
     lowest_limit(Path::new(MOUNT), &read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-/// `groups` is the text of /proc/self/cgroup. A container may see its own group at the top of the mount, whatever the path
-/// there says: so every folder on the way up is looked at. "max" is no limit.
+/// Returns the lowest limit under `mount`, given the contents of `/proc/self/cgroup` in `groups`. The value
+/// `max` means no limit.
+///
+/// Checks every ancestor directory, because a container may see its own cgroup at the root of the mount,
+/// whatever path `groups` gives.
 fn lowest_limit(mount: &Path, groups: &str) -> Option<usize> {
     let versions = [("", "memory.max"), ("memory", "memory.limit_in_bytes")];
     let limit_of = |(controller, file): (&str, &str)| {

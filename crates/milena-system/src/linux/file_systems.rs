@@ -1,4 +1,4 @@
-//! What differs between kinds of file systems: locks, and what one call can sync.
+//! Locking and syncing, which depend on the file system type.
 
 use std::{fs::File, io, os::fd::AsRawFd as _, path::Path};
 
@@ -9,7 +9,7 @@ use rustix::{
 
 use crate::each_file::sync_below;
 
-/// Kinds of file systems, as `statfs` numbers them.
+/// File system magic numbers, as reported by `statfs`.
 const EXT4: u32 = 0xef53;
 const XFS: u32 = 0x5846_5342;
 const BTRFS: u32 = 0x9123_683e;
@@ -22,20 +22,23 @@ fn kind_of(dir: &File) -> Option<u32> {
     u32::try_from(i128::from(fstatfs(dir).ok()?.f_type) & 0xffff_ffff).ok()
 }
 
-/// Whether `syncfs` is known to reach the disk. FUSE and 9p answer it without a word to their server.
+/// Returns whether `syncfs` is known to reach the disk. FUSE and 9p report success without contacting their
+/// server.
 fn syncs_as_a_whole(dir: &File) -> bool {
     matches!(kind_of(dir), Some(EXT4 | XFS | BTRFS | F2FS | TMPFS | OVERLAY))
 }
 
-/// Makes everything durable below an open directory, which lies at `path`: with one call where the file system can do that.
+/// Syncs everything under the open directory `dir`, whose path is `path`. Uses `syncfs` if the file system
+/// supports it.
 ///
 /// # Errors
-/// What the file system says; of the one call, that of a write at any time since the directory was opened.
+/// Returns the file system's error. `syncfs` also reports any write that has failed since `dir` was opened.
 pub fn sync_file_system(dir: &File, path: &Path) -> io::Result<()> {
     if syncs_as_a_whole(dir) { Ok(syncfs(dir)?) } else { sync_below(path) }
 }
 
-/// Whether [`sync_file_system`] is one call there, which tells of writes that were lost; before Linux 5.8 it did not.
+/// Returns whether [`sync_file_system`] uses `syncfs` on this file system and reports failed writes. `syncfs`
+/// reports them only since Linux 5.8.
 pub fn syncs_tell_of_lost_writes(dir: &File) -> bool {
     syncs_as_a_whole(dir) && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
 }
@@ -46,8 +49,8 @@ fn is_since_5_8(release: &str) -> bool {
     (major, minor) >= (5, 8)
 }
 
-/// By what a subvolume of btrfs or a dataset of ZFS is told from its snapshots and clones, whose files have the same inodes;
-/// 0 on other file systems.
+/// Returns an ID that distinguishes a Btrfs subvolume or ZFS dataset from its snapshots and clones, whose
+/// files have the same inode numbers. Returns 0 on other file systems.
 pub fn subvolume_id(dir: &File) -> u64 {
     match kind_of(dir) {
         Some(BTRFS | ZFS) => fstatvfs(dir).map_or(0, |stat| stat.f_fsid),
@@ -55,32 +58,36 @@ pub fn subvolume_id(dir: &File) -> u64 {
     }
 }
 
-/// Locks a file until it is closed, against Java's locks and against this call, also in this process. It is one lock: NFS,
-/// SMB and 9p make the same kind of `flock` and `fcntl`, and a process that takes both is in its own way.
+/// Locks a file until it is closed. The lock conflicts with Java's file locks and with other calls of this
+/// function, even in the same process.
+///
+/// Takes a single open file description lock. NFS, SMB and 9p map `flock` and `fcntl` locks to the same
+/// mechanism, so a process that took both would conflict with itself.
 ///
 /// # Errors
-/// `WOULDBLOCK` or `ACCESS` where another has the lock; what the file system says.
+/// Returns `WOULDBLOCK` or `ACCESS` if the file is already locked, or the file system's error.
 pub fn lock_file(file: &File) -> Result<(), Errno> {
     set_lock(file, libc::F_WRLCK, FlockOperation::NonBlockingLockExclusive)
 }
 
-/// Gives up the lock of [`lock_file`], for all copies of the descriptor. Where that fails, it goes with the last of them.
+/// Releases the lock from [`lock_file`] for all duplicates of the descriptor. If that fails, the lock is
+/// released when the last duplicate is closed.
 pub fn unlock_file(file: &File) {
     let _ = set_lock(file, libc::F_UNLCK, FlockOperation::Unlock);
 }
 
-// No safe crate has locks of open files.
+// No crate offers a safe wrapper for open file description locks.
 #[allow(unsafe_code)]
 fn set_lock(file: &File, kind: libc::c_int, otherwise: FlockOperation) -> Result<(), Errno> {
-    // SAFETY: the structure has nothing but numbers. Zeros say "from the first byte on, however long the file is".
+    // SAFETY: the struct contains only integers. A zero start and length lock the whole file.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     lock.l_type = kind.try_into().map_err(|_| Errno::INVAL)?;
-    // SAFETY: the descriptor is open as long as `file` is borrowed, and the structure outlives the call.
+    // SAFETY: the descriptor stays open while `file` is borrowed, and the struct outlives the call.
     if unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) } == 0 {
         return Ok(());
     }
     match Errno::from_io_error(&io::Error::last_os_error()) {
-        // A sandbox that does not know the call.
+        // Some sandboxes do not support `F_OFD_SETLK`.
         Some(Errno::INVAL) | None => flock(file, otherwise),
         Some(errno) => Err(errno),
     }
@@ -119,6 +126,6 @@ mod tests {
         let info = std::fs::read_to_string(info).unwrap();
         let inode = format!(":{} ", other.metadata().unwrap().ino());
         let locks = info.lines().filter(|line| line.starts_with("lock:") && line.contains(&inode));
-        assert_eq!(locks.count(), 1, "NFS would refuse the second one: {info}");
+        assert_eq!(locks.count(), 1, "NFS would reject a second lock: {info}");
     }
 }

@@ -21,36 +21,36 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2},
 };
 
-/// Room for some twenty names at a time.
+/// Size of the buffer for directory entries, in bytes. It holds about 20 names.
 const NAMES: usize = 2048;
 
-/// What is in a directory that is being listed.
+/// An entry of the directory that is being listed.
 pub struct DirEntry<'a> {
     dir: &'a OwnedFd,
     found: RawDirEntry<'a>,
 }
 
 impl DirEntry<'_> {
-    /// Its name there; empty where that is no text.
+    /// Returns the file name, or an empty string if it is not UTF-8.
     pub fn name(&self) -> &str {
         self.found.file_name().to_str().unwrap_or_default()
     }
 
-    /// Its length in bytes.
+    /// Returns the file size in bytes.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Returns the file system's error.
     pub fn size(&self) -> io::Result<u64> {
         Ok(u64::try_from(self.stat()?.st_size).unwrap_or(0))
     }
 
-    /// Whether it is a directory; a link to one is none.
+    /// Returns whether the entry is a directory. Does not follow symbolic links.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Returns the file system's error.
     pub fn is_dir(&self) -> io::Result<bool> {
         Ok(match self.found.file_type() {
-            // Not every file system says it in the listing.
+            // Some file systems do not report the type in the listing.
             FileType::Unknown => FileType::from_raw_mode(self.stat()?.st_mode) == FileType::Directory,
             known => known == FileType::Directory,
         })
@@ -61,11 +61,11 @@ impl DirEntry<'_> {
     }
 }
 
-/// Shows each entry of a directory, without memory for each: a broker that starts lists thousands of directories. `.` and
-/// `..` may be among the entries.
+/// Calls `each` for every entry of a directory, possibly including `.` and `..`. Does not allocate per entry,
+/// because a broker lists thousands of directories at startup.
 ///
 /// # Errors
-/// The first one ends it.
+/// Stops at the first error and returns it.
 pub fn list_dir(path: &Path, mut each: impl FnMut(&DirEntry<'_>) -> io::Result<()>) -> io::Result<()> {
     let dir = open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let mut buffer = [const { MaybeUninit::uninit() }; NAMES];
@@ -76,61 +76,61 @@ pub fn list_dir(path: &Path, mut each: impl FnMut(&DirEntry<'_>) -> io::Result<(
     Ok(())
 }
 
-/// Takes disk space for a part of a file, whose length stays.
+/// Preallocates disk space for a range of a file, without changing the file's size.
 ///
 /// # Errors
-/// There is none, or the file system does not do this.
+/// Fails if the disk is full or the file system does not support preallocation.
 pub fn allocate(file: &File, position: u64, len: u64) -> Result<(), Errno> {
     fallocate(file, FallocateFlags::KEEP_SIZE, position, len)
 }
 
-/// Whether that byte can be read without waiting for the disk. Where the system cannot tell, it says yes.
+/// Returns whether the byte at `position` is in the page cache. Returns `true` if the kernel cannot tell.
 pub fn is_in_memory(file: &File, position: u64) -> bool {
     let mut byte = [0; 1];
     let found = preadv2(file, &mut [IoSliceMut::new(&mut byte)], position, ReadWriteFlags::NOWAIT);
     !matches!(found, Err(Errno::AGAIN))
 }
 
-/// Has the system read a part of a file into memory, and does not wait for it.
+/// Asks the kernel to read a range of a file into the page cache, without waiting for it.
 pub fn read_ahead(file: &File, position: u64, len: usize) {
     let len = u64::try_from(len).ok().and_then(NonZeroU64::new);
-    // Without it the next read waits longer.
+    // A failure only makes the next read slower.
     let _ = fadvise(file, position, len, Advice::WillNeed);
 }
 
-/// Has the next reads see what is on the disk, and not what memory has of it.
+/// Evicts a file from the page cache, so that later reads come from the disk.
 ///
 /// # Errors
-/// What the file system says.
+/// Returns the file system's error.
 pub fn drop_cache(file: &File) -> Result<(), Errno> {
     fadvise(file, 0, None, Advice::DontNeed)
 }
 
-/// Starts to write the dirty pages of a part of a file to the disk, and does not wait for them.
+/// Starts writeback of the dirty pages in a range of a file, without waiting for it.
 ///
 /// # Errors
-/// What the file system says.
+/// Returns the file system's error.
 pub fn start_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
     sync_file_range(file, position, len, SYNC_FILE_RANGE_WRITE)
 }
 
-/// Waits until the pages of a part of a file whose write-back was started are with the disk. That makes nothing durable:
-/// neither the file's length nor the disk's own memory is synced.
+/// Waits for writeback that is already in progress in a range of a file. This does not make the data durable,
+/// because neither the file size nor the disk's write cache is synced.
 ///
 /// # Errors
-/// What the file system says.
+/// Returns the file system's error.
 pub fn wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()> {
     sync_file_range(file, position, len, SYNC_FILE_RANGE_WAIT_BEFORE)
 }
 
-// No safe crate has this call.
+// No crate offers a safe wrapper for this call.
 #[allow(unsafe_code)]
 fn sync_file_range(file: &File, position: u64, len: u64, flags: c_uint) -> io::Result<()> {
     let invalid = |_| io::Error::from(io::ErrorKind::InvalidInput);
     let (position, len) =
         (off64_t::try_from(position).map_err(invalid)?, off64_t::try_from(len).map_err(invalid)?);
     loop {
-        // SAFETY: the descriptor is open as long as `file` is borrowed, and no memory is handed over.
+        // SAFETY: the descriptor stays open while `file` is borrowed, and the call takes no pointers.
         let result = unsafe { libc::sync_file_range(file.as_raw_fd(), position, len, flags) };
         if result == 0 {
             return Ok(());
@@ -142,14 +142,16 @@ fn sync_file_range(file: &File, position: u64, len: u64, flags: c_uint) -> io::R
     }
 }
 
-/// The id of the machine's boot; empty where the system does not say.
+/// Returns the kernel's boot ID, or an empty string if it is unavailable.
 pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-/// By what one mounting of the file system of an open directory is told from the next, on one boot: the inode, never used
-/// again, of what sysfs says of it, or else of its disk. Empty for a file system without a disk of its own: each container sees
-/// the same overlay under another number.
+/// Returns an ID that changes when the file system of `dir` is mounted again within one boot.
+///
+/// The ID is the inode number of the file system's sysfs entry, or else of its block device's entry. sysfs
+/// never reuses these numbers. Returns an empty string for a file system without a block device, because each
+/// container sees the same overlay under a different device number.
 pub fn mount_id(dir: &File) -> String {
     let number = dir.metadata().map_or(0, |metadata| metadata.dev());
     let path = format!("/sys/dev/block/{}:{}", major(number), minor(number));
@@ -160,7 +162,7 @@ pub fn mount_id(dir: &File) -> String {
     found.map_or(String::new(), |metadata| metadata.ino().to_string())
 }
 
-/// Where an open file lies; none where the system does not say, or it is there no more.
+/// Returns the path of an open file, or `None` if it cannot be determined.
 pub fn path_of(file: &File) -> Option<PathBuf> {
     fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
 }

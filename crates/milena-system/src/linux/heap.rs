@@ -1,37 +1,40 @@
-//! The C library's allocator, except that a vast block costs nothing until it is written to.
+//! A global allocator that wraps the system allocator, but maps huge blocks without reserving memory for
+//! them.
 //!
-//! Decoders of answers reserve room for as many elements as the answer announces. Where Linux refuses that, Rust aborts the
-//! process, and one malformed answer of a mirror's source would end every broker. Here the decoder gets its addresses, misses the
-//! first element, and fails.
+//! Response decoders allocate for as many elements as a response declares. If Linux rejects that allocation,
+//! Rust aborts the process, so one malformed response from a mirror's source could crash every broker. With
+//! this allocator, the decoder gets only address space, finds that the elements are missing, and returns an
+//! error.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     ptr,
 };
 
-/// Less than any machine has.
+/// Size in bytes from which a block is mapped with `MAP_NORESERVE`. Any machine has more memory than this.
 const VAST_BYTES: usize = 256 << 20;
-/// Every mapping begins at a multiple of it.
+/// The smallest page size in bytes. Every mapping is aligned to it.
 const SMALLEST_PAGE: usize = 4096;
 
-/// The allocator of the broker's program.
+/// The broker's global allocator.
 pub struct Heap;
 
 fn is_vast(size: usize, align: usize) -> bool {
     size >= VAST_BYTES && align <= SMALLEST_PAGE
 }
 
-// An allocator cannot be written otherwise.
+// Implementing an allocator requires `unsafe`.
 #[allow(unsafe_code)]
-// SAFETY: a block goes back to where it came from, for its layout alone says where that is; mappings are aligned and zeroed.
+// SAFETY: the layout alone determines whether a block is mapped or comes from `System`, so each block is
+// freed the way it was allocated. Mappings are page-aligned and zeroed.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if !is_vast(layout.size(), layout.align()) {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller upholds the contract of `alloc`.
             return unsafe { System.alloc(layout) };
         }
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-        // SAFETY: a new mapping, at a place that the kernel chooses.
+        // SAFETY: this creates a new anonymous mapping at an address that the kernel chooses.
         let block = unsafe {
             libc::mmap(ptr::null_mut(), layout.size(), libc::PROT_READ | libc::PROT_WRITE, flags, -1, 0)
         };
@@ -39,7 +42,7 @@ unsafe impl GlobalAlloc for Heap {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `alloc_zeroed`.
         unsafe {
             if is_vast(layout.size(), layout.align()) {
                 self.alloc(layout)
@@ -50,7 +53,7 @@ unsafe impl GlobalAlloc for Heap {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: `alloc` made the block with this layout.
+        // SAFETY: `alloc` allocated the block with this layout.
         unsafe {
             match is_vast(layout.size(), layout.align()) {
                 true => _ = libc::munmap(block.cast(), layout.size()),
@@ -60,7 +63,8 @@ unsafe impl GlobalAlloc for Heap {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // SAFETY: the caller promises a block of this layout, and that the new size makes a layout, too.
+        // SAFETY: the caller guarantees that the block has this layout, and that `new_size` forms a valid
+        // layout.
         unsafe {
             if !is_vast(layout.size().max(new_size), layout.align()) {
                 return System.realloc(block, layout, new_size);

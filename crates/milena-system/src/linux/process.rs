@@ -1,4 +1,4 @@
-//! Threads and memory of this process.
+//! Allocator tuning, memory limits and thread states of this process.
 
 use std::{
     fs::{read_link, read_to_string},
@@ -7,30 +7,34 @@ use std::{
 
 use super::cgroup::group_limit;
 
-/// So many processors share a heap.
+/// Number of CPUs per malloc arena.
 #[cfg(target_env = "gnu")]
 const PROCESSORS: usize = 4;
 
-/// Has all threads share few heaps. By default glibc makes one for nearly every thread; buffers of a megabyte come and
-/// go in each of them, and what is free in one serves no other: under load that held three times as much memory. To be
-/// called before the first other thread begins.
-// No safe crate has this call.
+/// Limits the number of glibc malloc arenas. Call this before starting any other thread.
+///
+/// By default, glibc creates an arena for nearly every thread, and memory that is free in one arena cannot
+/// serve another. With 1 MB buffers under load, that triples memory use.
+// No crate offers a safe wrapper for this call.
 #[allow(unsafe_code)]
 pub fn share_heaps() {
     #[cfg(target_env = "gnu")]
     {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let heaps = i32::try_from(processors / PROCESSORS).unwrap_or(i32::MAX).max(1);
-        // SAFETY: it sets a number of the allocator, and no other thread runs yet.
+        // SAFETY: this only sets an allocator parameter, and no other thread is running yet.
         unsafe {
             libc::mallopt(libc::M_ARENA_MAX, heaps);
         }
     }
 }
 
-/// Has the allocator keep little of what is free, in a process that may use `limit` bytes. By default glibc keeps buffers of up
-/// to 32 MiB in its heaps, and twice as much at the end of each. To be called before the first other thread begins.
-// No safe crate has this call.
+/// Tunes glibc's allocator to retain little free memory in a process that may use `limit` bytes. Call this
+/// before starting any other thread.
+///
+/// By default, glibc serves blocks of up to 32 MiB from its arenas, and keeps twice that much free at the top
+/// of each.
+// No crate offers a safe wrapper for this call.
 #[allow(unsafe_code)]
 #[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
 pub fn fit_heaps(limit: usize) {
@@ -39,9 +43,10 @@ pub fn fit_heaps(limit: usize) {
         let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let heaps = (processors / PROCESSORS).min(limit >> 29).max(1);
-        // A mapping costs a fault for each page, but leaves no hole in the heap. With a gigabyte usual requests do without.
+        // A mapped block costs a page fault per page, but does not fragment the heap. With a limit of 1 GiB,
+        // typical requests stay below this threshold.
         let mapped_from = (limit / 512).clamp(128 << 10, 32 << 20);
-        // SAFETY: it sets numbers of the allocator, and no other thread runs yet.
+        // SAFETY: this only sets allocator parameters, and no other thread is running yet.
         unsafe {
             libc::mallopt(libc::M_ARENA_MAX, number(heaps));
             libc::mallopt(libc::M_MMAP_THRESHOLD, number(mapped_from));
@@ -50,12 +55,13 @@ pub fn fit_heaps(limit: usize) {
     }
 }
 
-/// Bytes that the container may use, or else the machine has; none where the system does not say.
+/// Returns the container's memory limit or else the machine's total memory, in bytes. Returns `None` if
+/// neither is known.
 pub fn available_memory() -> Option<usize> {
     memory_limit().or_else(machine_memory)
 }
 
-/// Bytes that the container may use, where that is less than the machine has.
+/// Returns the container's memory limit in bytes, if it is lower than the machine's total memory.
 pub fn memory_limit() -> Option<usize> {
     group_limit().filter(|limit| machine_memory().is_none_or(|all| *limit < all))
 }
@@ -64,30 +70,31 @@ fn machine_memory() -> Option<usize> {
     total(&read_to_string("/proc/meminfo").ok()?)
 }
 
-/// `MemTotal` of /proc/meminfo, in bytes.
+/// Parses `MemTotal` from the contents of `/proc/meminfo`, and returns it in bytes.
 fn total(meminfo: &str) -> Option<usize> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: usize = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
 }
 
-/// A thread of this process, about which others ask.
+/// A handle through which other threads can query the state of a thread.
 pub struct Thread {
-    /// Where the system says what it does.
+    /// Path of the thread's `stat` file in `/proc`.
     stat: PathBuf,
 }
 
 impl Thread {
-    /// The one that calls this.
+    /// Returns a handle for the calling thread.
     pub fn current() -> Thread {
         let thread = read_link("/proc/thread-self").unwrap_or_default();
         Thread { stat: Path::new("/proc").join(thread).join("stat") }
     }
 
-    /// Whether it waits for something else than a processor, of which it may have too little.
+    /// Returns whether the thread is blocked. A runnable thread that is waiting for a CPU does not count as
+    /// blocked.
     pub fn is_waiting(&self) -> bool {
         let stat = read_to_string(&self.stat).unwrap_or_default();
-        // The state follows the thread's name, which is in brackets.
+        // The state follows the thread name, which is in parentheses.
         stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with('R'))
     }
 }
@@ -112,7 +119,7 @@ mod tests {
         assert!(available_memory().unwrap() > 1 << 20);
     }
 
-    /// A thread that does `work`.
+    /// Spawns a thread that runs `work`, and returns its handle.
     fn with(work: impl FnOnce() + Send + 'static) -> Thread {
         let (tell, told) = mpsc::channel();
         thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Connections.
+//! Socket I/O and socket options.
 
 use std::{
     fs::File,
@@ -15,52 +15,55 @@ use rustix::{
 };
 use socket2::SockRef;
 
-/// Sends memory. With `more` to follow at once, it goes into the same packets.
+/// Sends `slices`. If `more` is set, the kernel may combine them with the next write into the same packets
+/// (`MSG_MORE`).
 ///
 /// # Errors
-/// What the socket says, `WouldBlock` where it takes nothing now.
+/// Returns `WouldBlock` if the socket's buffer is full, or the socket's error.
 pub fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
     let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
     Ok(sendmsg(socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
 }
 
-/// Sends a part of a file from the page cache. 0 where the file ends before it.
+/// Sends a range of a file with `sendfile`. Returns the number of bytes sent, or 0 if the file ends before
+/// the range.
 ///
 /// # Errors
-/// What the socket or the file says, `WouldBlock` where the socket takes nothing now.
+/// Returns `WouldBlock` if the socket's buffer is full, or an error from the socket or the file.
 pub fn send_file(socket: impl AsFd, file: &File, mut position: u64, len: usize) -> io::Result<usize> {
     Ok(sendfile(socket, file, Some(&mut position), len)?)
 }
 
-/// Holds back packets that are not full, or lets them go; answers whether the system does that.
+/// Sets or clears `TCP_CORK`, which holds back partial packets. Returns whether that succeeded.
 pub fn hold_partial_packets(socket: impl AsFd, hold: bool) -> bool {
     set_tcp_cork(socket, hold).is_ok()
 }
 
-/// Chooses how the connection deals with congestion.
+/// Sets the TCP congestion control algorithm.
 ///
 /// # Errors
-/// The system does not have that way.
+/// Fails if the algorithm is not available.
 pub fn set_congestion_control(socket: impl AsFd, name: &str) -> io::Result<()> {
     Ok(set_tcp_congestion(socket, name)?)
 }
 
-/// Lets the system take no more than so many bytes that it cannot send yet.
+/// Limits the number of unsent bytes that the kernel buffers (`TCP_NOTSENT_LOWAT`).
 ///
 /// # Errors
-/// The system refuses.
+/// Fails if the kernel rejects the option.
 pub fn set_unsent_limit(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     SockRef::from(socket).set_tcp_notsent_lowat(bytes)
 }
 
-/// Has the connection's reader woken once so many bytes have arrived, when the connection ends, or when the system is short
-/// of memory. A system that refuses wakes it for each packet.
-// No safe crate has this option.
+/// Sets `SO_RCVLOWAT`, so that the reader is woken only when `bytes` bytes have arrived, the connection
+/// closes, or the kernel is low on memory. If the kernel rejects the option, the reader is woken for every
+/// packet.
+// No crate offers a safe wrapper for this option.
 #[allow(unsafe_code)]
 pub fn wake_reader_at(socket: impl AsFd, bytes: usize) {
     let value = libc::c_int::try_from(bytes).unwrap_or(1).max(1);
     let length = libc::socklen_t::try_from(size_of_val(&value)).unwrap_or(0);
-    // SAFETY: the descriptor is open as long as it is borrowed, and the option takes an int.
+    // SAFETY: the descriptor stays open while it is borrowed, and the option takes an `int`.
     unsafe {
         libc::setsockopt(
             socket.as_fd().as_raw_fd(),

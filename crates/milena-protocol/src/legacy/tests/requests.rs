@@ -60,7 +60,7 @@ fn fetch() {
     for version in 0..=2 {
         assert_eq!(decoded::<FetchRequest>(version, hex), expected, "version {version}");
     }
-    assert_eq!(expected.max_bytes, i32::MAX, "of before there was a limit");
+    assert_eq!(expected.max_bytes, i32::MAX, "versions before 3 have no limit");
     let hex = "ffffffff000001f400000001000f42400000000100017400000001000000030000011f71fb04cb00010000";
     assert_eq!(decoded::<FetchRequest>(3, hex), expected.with_max_bytes(1_000_000));
 }
@@ -92,8 +92,8 @@ fn offset_commit() {
     let expected = OffsetCommitRequest::default().with_group_id(text("g").into()).with_topics(vec![topic]);
     let version_0 = "000167000000010001740000000100000003000000000000002a00046d657461";
     assert_eq!(decoded::<OffsetCommitRequest>(0, version_0), expected);
-    assert_eq!(expected.generation_id_or_member_epoch, -1, "of no member of a group");
-    assert_eq!(expected.retention_time_ms, -1, "the broker's own");
+    assert_eq!(expected.generation_id_or_member_epoch, -1, "the committer is not a group member");
+    assert_eq!(expected.retention_time_ms, -1, "the broker's retention applies");
     let version_1 =
         "000167ffffffff0000000000010001740000000100000003000000000000002a0000000059682f0000046d657461";
     assert_eq!(decoded::<OffsetCommitRequest>(1, version_1), expected);
@@ -117,7 +117,7 @@ fn offset_for_leader_epoch() {
     for version in 0..=1 {
         assert_eq!(decoded::<OffsetForLeaderEpochRequest>(version, hex), expected);
     }
-    assert_eq!(expected.topics[0].partitions[0].current_leader_epoch, -1, "not checked");
+    assert_eq!(expected.topics[0].partitions[0].current_leader_epoch, -1, "the leader epoch is not checked");
 }
 
 #[test]

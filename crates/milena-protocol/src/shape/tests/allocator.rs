@@ -1,4 +1,4 @@
-//! Counts what a thread allocates, to see what a request costs.
+//! Counts the bytes that each thread allocates, to measure the memory cost of a request.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -8,7 +8,7 @@ thread_local! {
     static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs `work`; also returns the bytes that it has asked for, freed or not.
+/// Runs `work` and returns its result with the total bytes it allocated, including those it freed.
 pub fn allocated_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
     ALLOCATED.set(0);
     let result = work();
@@ -17,16 +17,16 @@ pub fn allocated_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
 
 struct Counting;
 
-// SAFETY: every call goes to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATED.set(ALLOCATED.get() + layout.size());
-        // SAFETY: the caller keeps `GlobalAlloc::alloc`'s contract.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: `pointer` came from `System`, with this layout.
+        // SAFETY: `pointer` was allocated by `System` with this layout.
         unsafe { System.dealloc(pointer, layout) }
     }
 }

@@ -1,5 +1,5 @@
-//! Writes bytes that follow a shape: the choices come from `entropy`, and are the simplest ones
-//! once that is used up.
+//! Generates request bodies that match a shape. Each choice consumes a byte of `entropy`; once it is
+//! exhausted, the simplest option is chosen.
 
 use crate::shape::notation::{Field, Shape, WireType};
 
@@ -10,7 +10,7 @@ pub struct Sample<'a> {
     out: Vec<u8>,
 }
 
-/// A request's body of the shape and version.
+/// Generates a request body for the shape and version.
 pub fn sample(shape: &Shape, version: i16, entropy: &[u8]) -> Vec<u8> {
     let flexible = version >= shape.flexible_since;
     let mut sample = Sample { entropy: entropy.iter(), version, flexible, out: Vec::new() };
@@ -60,7 +60,7 @@ impl Sample<'_> {
     fn value(&mut self, kind: &WireType) {
         match kind {
             WireType::Fixed(1) => {
-                // Booleans are among them, and the crate writes those as 0 or 1.
+                // This may be a boolean, which `kafka-protocol` encodes as 0 or 1.
                 let byte = self.choose(2);
                 self.out.push(byte);
             }
@@ -100,7 +100,7 @@ impl Sample<'_> {
 
     fn tagged_fields(&mut self, fields: &[Field], known: &[&Field]) {
         let known: Vec<&Field> = known.iter().filter(|_| self.choose(2) == 1).copied().collect();
-        // Low numbers among them: a tag that the crate knows and the shape does not is found so.
+        // Include low tag numbers, to detect a tag that the decoder knows and the shape does not.
         let is_unknown = |tag: &u32| fields.iter().all(|field| field.tag != Some(*tag));
         let unknown: Vec<u32> =
             [0, 1, 2, 3, 1000].into_iter().filter(is_unknown).filter(|_| self.choose(4) == 3).collect();

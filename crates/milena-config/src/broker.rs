@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_is_in_the_table_with_a_default_that_reads() {
+    fn every_key_is_defined_and_has_a_default() {
         for name in BrokerConfig::NAMES {
             let setting = milena_crds::settings::broker_setting(name);
             // This config has no default, because it is derived from the listeners if unset.
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_counts() {
+    fn explicit_values_apply_and_are_validated() {
         let one = |name: &str, value: &str| Values::new([(name.to_owned(), value.into())].into());
         assert_eq!(BrokerConfig::new(one("num.partitions", "7").unwrap()).num_partitions, 7);
         assert!(one("num.partitions", "many").is_err());

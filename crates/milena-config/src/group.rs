@@ -124,14 +124,14 @@ mod tests {
     }
 
     #[test]
-    fn every_name_is_in_the_table() {
+    fn every_key_is_defined() {
         for name in ShareGroupConfig::NAMES.iter().chain(StreamsGroupConfig::NAMES) {
             assert!(settings::group_setting(name).is_some(), "{name}");
         }
     }
 
     #[test]
-    fn a_group_goes_before_brokers_within_their_bounds() {
+    fn group_config_overrides_broker_config_within_bounds() {
         let set = [("group.share.delivery.count.limit", "3"), ("group.streams.max.standby.replicas", "1")];
         let broker = BrokerConfig::new(Values::new(config(&set)).unwrap());
         let own = config(&[

@@ -8,6 +8,7 @@
 //! Configs are parsed when they change, never on the data path.
 
 mod broker;
+mod deprecated;
 mod group;
 mod layers;
 mod throttled;
@@ -16,10 +17,11 @@ mod topic;
 mod values;
 
 pub use broker::BrokerConfig;
+pub use deprecated::*;
 pub use group::{IsolationLevel, ShareGroupConfig, StreamsGroupConfig};
 pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;
 pub use tier::{check_remote_deletion, check_tier_settings, compacted_deletion_refusal};
-pub use topic::{MinInSync, SchemaDemands, SubjectStrategy, TopicConfig};
+pub use topic::{MinInSync, SchemaValidation, SubjectStrategy, TopicConfig};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

@@ -36,7 +36,7 @@ pub struct TopicConfig {
     /// Replicas that are throttled as followers (`follower.replication.throttled.replicas`).
     pub throttled_followers: Throttled,
     /// Schema validation for keys and values, or `None` if it is disabled for both.
-    pub schemas: Option<SchemaDemands>,
+    pub schemas: Option<SchemaValidation>,
     /// The tiered storage config.
     pub tier: TierConfig,
     /// The config of the local log.
@@ -68,7 +68,7 @@ impl TopicConfig {
             throttled_followers: Throttled::read(
                 &settings.get::<String>("follower.replication.throttled.replicas"),
             ),
-            schemas: settings.schema_demands(),
+            schemas: settings.schema_validation(),
             tier: settings.tier(),
             log: LogConfig {
                 segment_bytes: settings.get("segment.bytes"),
@@ -103,7 +103,7 @@ impl TopicConfig {
 
 /// A topic's schema validation config. `None` disables validation for the key or the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SchemaDemands {
+pub struct SchemaValidation {
     /// The subject name strategy for keys (`confluent.key.schema.validation`,
     /// `confluent.key.subject.name.strategy`).
     pub key: Option<SubjectStrategy>,
@@ -165,7 +165,7 @@ impl Effective<'_> {
         }
     }
 
-    fn schema_demands(&self) -> Option<SchemaDemands> {
+    fn schema_validation(&self) -> Option<SchemaValidation> {
         let demand = |validation: &str, strategy: &str| {
             self.get::<bool>(validation).then(|| match self.get::<String>(strategy).as_str() {
                 settings::RECORD_NAME_STRATEGY => SubjectStrategy::RecordName,
@@ -175,7 +175,7 @@ impl Effective<'_> {
         };
         let key = demand("confluent.key.schema.validation", "confluent.key.subject.name.strategy");
         let value = demand("confluent.value.schema.validation", "confluent.value.subject.name.strategy");
-        (key.is_some() || value.is_some()).then_some(SchemaDemands { key, value })
+        (key.is_some() || value.is_some()).then_some(SchemaValidation { key, value })
     }
 
     fn tier(&self) -> TierConfig {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topic_goes_before_the_broker_and_the_broker_before_the_default() {
+    fn topic_overrides_broker_and_broker_overrides_default() {
         let broker = [("log.retention.hours", "1"), ("compression.type", "zstd")];
         assert_eq!(resolve(&broker, &[]).log.retention_ms, 3_600_000);
         let codec = |compression, level| Some(Codec { compression, level });
@@ -249,12 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn a_default_stops_no_topic() {
+    fn default_min_isr_is_below_the_replication_factor() {
         let usual = settings::usual(3);
         let min = |set: &[(&str, &str)], own: &[(&str, &str)], replicas: &str| {
             let config =
                 |pairs: &[(&str, &str)]| pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).into())).collect();
-            let broker = BrokerConfig::new(Values::new(config(set)).unwrap().in_cluster(&usual));
+            let broker = BrokerConfig::new(Values::new(config(set)).unwrap().with_cluster_defaults(&usual));
             let state = format!("replicas={replicas} leader=none leaderEpoch=0 partitionEpoch=0 isr= elr=");
             TopicConfig::resolve(&broker, &config(own)).min_in_sync.of(&state.parse().unwrap())
         };

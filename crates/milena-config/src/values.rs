@@ -8,7 +8,7 @@ use milena_crds::settings::{self, Config, SettingError};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values {
     set: Config,
-    usual: Config,
+    cluster_defaults: Config,
 }
 
 impl Values {
@@ -18,7 +18,7 @@ impl Values {
     /// Returns the error for the first unknown key or invalid value. It describes what is allowed.
     pub fn new(set: Config) -> Result<Values, SettingError> {
         settings::check_broker_config(&set)?;
-        Ok(Values { set, usual: Config::new() })
+        Ok(Values { set, cluster_defaults: Config::new() })
     }
 
     /// Returns the valid configs in `set` and the errors for the rest. Use this for dynamic updates, where
@@ -29,7 +29,7 @@ impl Values {
             settings::check_broker(name, value.as_str()).map_err(|error| errors.push(error)).is_ok()
         };
         let passed = set.iter().filter(check).map(|(name, value)| (name.clone(), value.clone())).collect();
-        (Values { set: passed, usual: Config::new() }, errors)
+        (Values { set: passed, cluster_defaults: Config::new() }, errors)
     }
 
     /// Returns the value of `name`, or its default if it is not set.
@@ -39,18 +39,18 @@ impl Values {
 
     /// Returns the cluster's default for `name`, or else the built-in default.
     fn default_of(&self, name: &str) -> Option<&str> {
-        self.usual(name).or_else(|| settings::broker_setting(name)?.default)
+        self.cluster_default(name).or_else(|| settings::broker_setting(name)?.default)
     }
 
     /// Returns the cluster-specific default for `name`, if there is one.
-    pub fn usual(&self, name: &str) -> Option<&str> {
-        self.usual.get(name).map(|value| value.as_str())
+    pub fn cluster_default(&self, name: &str) -> Option<&str> {
+        self.cluster_defaults.get(name).map(|value| value.as_str())
     }
 
-    /// Returns these values with `usual` as the cluster-specific defaults.
+    /// Returns these values with `defaults` as the cluster-specific defaults.
     #[must_use]
-    pub fn in_cluster(self, usual: &Config) -> Values {
-        Values { usual: usual.clone(), ..self }
+    pub fn with_cluster_defaults(self, defaults: &Config) -> Values {
+        Values { cluster_defaults: defaults.clone(), ..self }
     }
 
     /// Returns all configs that are set explicitly.

@@ -5,11 +5,11 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use super::news::News;
+use super::log_limiter::LogLimiter;
 
 /// Connections may use 1/N of the open file limit. The rest is kept for logs, because failing to open a
 /// segment is worse than making a client wait.
-const FILES_SHARE: usize = 2;
+const FILE_LIMIT_DIVISOR: usize = 2;
 
 /// The configured connection limits. Lowering a limit does not close existing connections.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub struct ConnectionLimits {
 
 /// The limit that caused a connection to be rejected, with the current count.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum Full {
+pub enum LimitReached {
     /// The broker-wide connection limit.
     #[error(
         "connection limit reached: {0} connections are open (raise max.connections or the broker's memory limit)"
@@ -45,7 +45,7 @@ pub struct Connections {
     most: usize,
     counts: Mutex<Counts>,
     /// Rate limiter for logging rejections, because a rejected client may retry 1,000 times per second.
-    pub news: News,
+    pub news: LogLimiter,
 }
 
 #[derive(Debug, Default)]
@@ -64,26 +64,30 @@ pub struct Slot {
 impl Connections {
     /// Creates a counter for a process whose open file limit is `files`.
     pub fn new(files: usize) -> Connections {
-        Connections { most: files / FILES_SHARE, counts: Mutex::default(), news: News::default() }
+        Connections {
+            most: files / FILE_LIMIT_DIVISOR,
+            counts: Mutex::default(),
+            news: LogLimiter::default(),
+        }
     }
 
     /// Admits one more connection from `ip`.
     ///
     /// # Errors
     /// Returns the limit that has been reached.
-    pub fn admit(self: &Arc<Self>, ip: IpAddr, limits: ConnectionLimits) -> Result<Slot, Full> {
+    pub fn admit(self: &Arc<Self>, ip: IpAddr, limits: ConnectionLimits) -> Result<Slot, LimitReached> {
         // Count an IPv4-mapped IPv6 address as the IPv4 address.
         let ip = ip.to_canonical();
         let mut counts = self.counts.lock();
         if counts.all >= limits.all {
-            return Err(Full::Broker(counts.all));
+            return Err(LimitReached::Broker(counts.all));
         }
         if counts.all >= self.most {
-            return Err(Full::Files(counts.all));
+            return Err(LimitReached::Files(counts.all));
         }
         let from_there = counts.by_ip.get(&ip).copied().unwrap_or(0);
         if from_there >= limits.per_ip {
-            return Err(Full::Address(from_there));
+            return Err(LimitReached::Address(from_there));
         }
         counts.all += 1;
         counts.by_ip.insert(ip, from_there + 1);
@@ -122,9 +126,12 @@ mod tests {
         let mapped = "::ffff:127.0.0.1".parse().unwrap();
         let first = connections.admit(HERE, limits).unwrap();
         let _second = connections.admit(mapped, limits).unwrap();
-        assert_eq!(connections.admit(HERE, limits).unwrap_err(), Full::Address(2));
+        assert_eq!(connections.admit(HERE, limits).unwrap_err(), LimitReached::Address(2));
         let _other = connections.admit("10.0.0.1".parse().unwrap(), limits).unwrap();
-        assert_eq!(connections.admit("10.0.0.2".parse().unwrap(), limits).unwrap_err(), Full::Broker(3));
+        assert_eq!(
+            connections.admit("10.0.0.2".parse().unwrap(), limits).unwrap_err(),
+            LimitReached::Broker(3)
+        );
         drop(first);
         assert_eq!(connections.open(), 2);
         let _again = connections.admit(HERE, limits).unwrap();
@@ -132,21 +139,21 @@ mod tests {
     }
 
     #[test]
-    fn logs_keep_half_of_the_files() {
+    fn connections_use_at_most_half_the_file_limit() {
         let connections = Arc::new(Connections::new(2));
         let limits = ConnectionLimits { all: 9, per_ip: 9 };
         let _open = connections.admit(HERE, limits).unwrap();
-        assert_eq!(connections.admit(HERE, limits).unwrap_err(), Full::Files(1));
+        assert_eq!(connections.admit(HERE, limits).unwrap_err(), LimitReached::Files(1));
     }
 
     #[test]
-    fn a_smaller_limit_holds_for_those_to_come() {
+    fn lowered_limit_applies_only_to_new_connections() {
         let connections = Arc::new(Connections::new(100));
         let _open: Vec<Slot> = (0..3)
             .map(|_| connections.admit(HERE, ConnectionLimits { all: 9, per_ip: 9 }).unwrap())
             .collect();
         let smaller = ConnectionLimits { all: 2, per_ip: 9 };
-        assert_eq!(connections.admit(HERE, smaller).unwrap_err(), Full::Broker(3));
+        assert_eq!(connections.admit(HERE, smaller).unwrap_err(), LimitReached::Broker(3));
         assert_eq!(connections.open(), 3);
     }
 }

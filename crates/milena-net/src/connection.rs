@@ -38,18 +38,18 @@ use tokio::{
 };
 
 use super::{
-    entrance::{Addresses, Entrance},
+    listener_state::{Addresses, ListenerState},
     send, socket,
     tls::Tls,
 };
 
 /// Maximum number of bytes to wait for before the reader is woken. Waking it for every 64 KiB loopback packet
 /// would cost about as much as copying the packet.
-const PIECE: usize = 512 * 1024;
+const MAX_LOW_WATERMARK: usize = 512 * 1024;
 /// Number of bytes to reserve when the read buffer is full.
-const LEAST_ROOM: usize = 64;
+const MIN_READ_CAPACITY: usize = 64;
 /// If at most this many bytes are missing, the reader is woken as soon as any arrive.
-const LITTLE: usize = 64 * 1024;
+const MIN_LOW_WATERMARK: usize = 64 * 1024;
 
 /// An open connection.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub struct Connection {
     tls: Option<Box<Tls>>,
     peer: Arc<Peer>,
     /// The socket's current receive low watermark (`SO_RCVLOWAT`), in bytes.
-    wakes_at: AtomicUsize,
+    low_watermark: AtomicUsize,
 }
 
 /// Information about the remote end of a connection.
@@ -97,7 +97,7 @@ impl Peer {
         Peer {
             remote: unmapped(remote),
             local: unmapped(local),
-            listener: Arc::new(Entrance::plain(local.port())),
+            listener: Arc::new(ListenerState::plain(local.port())),
             addresses: Addresses::default(),
             client_id: OnceLock::new(),
             software: Mutex::default(),
@@ -109,7 +109,7 @@ impl Peer {
     }
 
     /// Creates a peer as if it had connected to `listener` at the broker address `local`.
-    pub fn by(listener: ServedListener, remote: SocketAddr, local: IpAddr) -> Peer {
+    pub fn for_listener(listener: ServedListener, remote: SocketAddr, local: IpAddr) -> Peer {
         let addresses = Arc::new(ArcSwap::from_pointee(listener.addresses.clone()));
         let local = SocketAddr::new(local, listener.port);
         Peer { listener: Arc::new(listener), addresses, ..Peer::new(remote, local) }
@@ -125,15 +125,15 @@ impl Connection {
     /// Wraps an accepted or outgoing TCP stream to `remote`.
     pub(super) fn new(tcp: TcpStream, remote: SocketAddr) -> io::Result<Connection> {
         let peer = Peer::new(remote, tcp.local_addr()?);
-        Ok(Connection { tcp, tls: None, peer: Arc::new(peer), wakes_at: AtomicUsize::new(1) })
+        Ok(Connection { tcp, tls: None, peer: Arc::new(peer), low_watermark: AtomicUsize::new(1) })
     }
 
     /// Connects to another broker.
     ///
     /// # Errors
     /// Fails if the broker is unreachable or the attempt times out.
-    pub async fn open(host: &str, port: u16, patience: Duration) -> io::Result<Connection> {
-        let tcp = timeout(patience, TcpStream::connect((host, port))).await??;
+    pub async fn open(host: &str, port: u16, time_limit: Duration) -> io::Result<Connection> {
+        let tcp = timeout(time_limit, TcpStream::connect((host, port))).await??;
         tcp.set_nodelay(true)?;
         let remote = tcp.peer_addr()?;
         Connection::new(tcp, remote)
@@ -142,7 +142,7 @@ impl Connection {
     /// Records the listener that accepted the connection. Call this before the [`Peer`] is shared, because it
     /// replaces it.
     #[must_use]
-    pub fn came_by(mut self, listener: &Arc<ServedListener>, addresses: &Addresses) -> Connection {
+    pub fn with_listener(mut self, listener: &Arc<ServedListener>, addresses: &Addresses) -> Connection {
         let (listener, addresses) = (listener.clone(), addresses.clone());
         let peer = Peer { listener, addresses, ..Peer::new(self.peer.remote, self.peer.local) };
         self.peer = Arc::new(peer);
@@ -153,8 +153,8 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the peer does not use TLS, is not trusted, or the handshake times out.
-    pub async fn accept_tls(self, config: Arc<ServerConfig>, patience: Duration) -> io::Result<Connection> {
-        self.encrypt(Session::server(config).map_err(io::Error::other)?, patience).await
+    pub async fn accept_tls(self, config: Arc<ServerConfig>, time_limit: Duration) -> io::Result<Connection> {
+        self.encrypt(Session::server(config).map_err(io::Error::other)?, time_limit).await
     }
 
     /// Performs the client side of a TLS handshake, verifying the name `server`, and encrypts all further
@@ -166,17 +166,17 @@ impl Connection {
         self,
         config: Arc<ClientConfig>,
         server: ServerName<'static>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> io::Result<Connection> {
-        self.encrypt(Session::client(config, server).map_err(io::Error::other)?, patience).await
+        self.encrypt(Session::client(config, server).map_err(io::Error::other)?, time_limit).await
     }
 
-    async fn encrypt(mut self, session: Session, patience: Duration) -> io::Result<Connection> {
+    async fn encrypt(mut self, session: Session, time_limit: Duration) -> io::Result<Connection> {
         let tls = Tls::new(session);
-        timeout(patience, tls.shake_hands(&self.tcp)).await.map_err(|_| {
+        timeout(time_limit, tls.handshake(&self.tcp)).await.map_err(|_| {
             io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("TLS handshake timed out after {} ms", patience.as_millis()),
+                format!("TLS handshake timed out after {} ms", time_limit.as_millis()),
             )
         })??;
         // This cannot fail, because a connection has only one handshake.
@@ -190,9 +190,9 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the peer sends more encrypted data, or does not end the session in time.
-    pub async fn leave_tls(mut self, patience: Duration) -> io::Result<Connection> {
+    pub async fn leave_tls(mut self, time_limit: Duration) -> io::Result<Connection> {
         if let Some(tls) = self.tls.take() {
-            timeout(patience, tls.leave(&self.tcp)).await??;
+            timeout(time_limit, tls.leave(&self.tcp)).await??;
         }
         Ok(self)
     }
@@ -242,12 +242,12 @@ impl Connection {
             None => self.tcp.try_read_buf(buffer),
             Some(tls) => {
                 if buffer.len() == buffer.capacity() {
-                    buffer.reserve(LEAST_ROOM);
+                    buffer.reserve(MIN_READ_CAPACITY);
                 }
                 let room = buffer.capacity() - buffer.len();
                 let put = &mut |bytes: &[u8]| buffer.extend_from_slice(bytes);
                 let read = tls.read(&mut |room| self.tcp.try_read(room), room, put);
-                tls.answer(&self.tcp);
+                tls.flush_replies(&self.tcp);
                 read
             }
         }
@@ -258,7 +258,7 @@ impl Connection {
     /// # Errors
     /// Returns the socket's error.
     pub async fn readable(&self) -> io::Result<()> {
-        if self.tls.as_ref().is_some_and(|tls| tls.has_news()) {
+        if self.tls.as_ref().is_some_and(|tls| tls.is_readable()) {
             return Ok(());
         }
         self.tcp.readable().await
@@ -269,8 +269,9 @@ impl Connection {
     pub fn wake_reader_for(&self, missing: usize) {
         // An incomplete TLS record has already left the socket, but cannot be decrypted yet.
         let missing = missing.saturating_sub(self.tls.as_ref().map_or(0, |tls| tls.partial()));
-        let bytes = Some(missing.min(PIECE)).filter(|bytes| *bytes > LITTLE).unwrap_or(1);
-        if self.wakes_at.swap(bytes, Ordering::Relaxed) != bytes {
+        let bytes =
+            Some(missing.min(MAX_LOW_WATERMARK)).filter(|bytes| *bytes > MIN_LOW_WATERMARK).unwrap_or(1);
+        if self.low_watermark.swap(bytes, Ordering::Relaxed) != bytes {
             milena_system::wake_reader_at(&self.tcp, bytes);
         }
     }
@@ -368,7 +369,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         if let Some(tls) = &self.tls {
-            tls.say_goodbye(&self.tcp);
+            tls.send_close_notify(&self.tcp);
         }
     }
 }
@@ -389,7 +390,7 @@ impl AsyncRead for Connection {
             }
         };
         let read = tls.read(from, buffer.remaining(), &mut |bytes| buffer.put_slice(bytes));
-        tls.answer(tcp);
+        tls.flush_replies(tcp);
         match read {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
             read => Poll::Ready(read.map(drop)),
@@ -438,7 +439,7 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(tls) = &self.tls {
-            tls.say_goodbye(&self.tcp);
+            tls.send_close_notify(&self.tcp);
         }
         Pin::new(&mut self.tcp).poll_shutdown(cx)
     }

@@ -4,7 +4,7 @@ use tokio::task::yield_now;
 
 /// Number of bytes after which a connection yields. This takes at most about 1 ms: one large request, or part
 /// of a large response.
-const SHARE: usize = 256 * 1024;
+const BYTES_PER_YIELD: usize = 256 * 1024;
 
 /// Counts the bytes that a connection has transferred since it last yielded.
 ///
@@ -28,7 +28,7 @@ impl FairShare {
     /// [`FairShare::count`] if there is work to do before yielding.
     pub fn is_used_up_by(&mut self, bytes: usize) -> bool {
         self.moved = self.moved.saturating_add(bytes);
-        let is_used_up = self.moved >= SHARE;
+        let is_used_up = self.moved >= BYTES_PER_YIELD;
         if is_used_up {
             self.moved = 0;
         }

@@ -24,11 +24,11 @@ const FIRST_READ: usize = 4 * 1024;
 const LARGEST_FIRST_READ: usize = 64 * 1024;
 /// Maximum number of bytes to allocate based on the declared frame length alone. The rest is allocated after
 /// this many have arrived.
-const TRUSTED: usize = 2 * 1024 * 1024;
+const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
 
 /// Number of bytes of a partial request that must arrive within `milena.request.progress.ms`, unless fewer
 /// remain. A partial request holds memory that other requests may be waiting for.
-const PROGRESS: usize = 64 * 1024;
+const MIN_PROGRESS_BYTES: usize = 64 * 1024;
 
 /// A request's bytes, and its reservation in the request memory budget.
 pub struct Frame {
@@ -70,11 +70,11 @@ impl FrameReader {
         &mut self,
         connection: &mut Connection,
         limits: &Limits,
-        may: FrameLimits,
+        frame_limits: FrameLimits,
     ) -> io::Result<Option<Frame>> {
         loop {
             let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-            if let Some(bytes) = split_frame(&mut self.buffer, may.bytes).map_err(invalid)? {
+            if let Some(bytes) = split_frame(&mut self.buffer, frame_limits.bytes).map_err(invalid)? {
                 (self.due, self.counted, self.last) = (None, 0, bytes.len());
                 return Ok(Some(Frame { bytes, memory: self.memory.take() }));
             }
@@ -86,7 +86,7 @@ impl FrameReader {
             }
             let wanted = self.wanted(limits);
             self.reserve_memory(wanted, limits).await;
-            self.set_due(wanted, may.progress);
+            self.update_deadline(wanted, frame_limits.progress);
             match self.fill(connection, wanted).await {
                 Some(Ok(0)) => return Ok(None),
                 Some(read) => drop(read?),
@@ -134,12 +134,12 @@ impl FrameReader {
     }
 
     /// Sets the deadline for the next part of the frame. There is no deadline before a frame has started.
-    fn set_due(&mut self, wanted: usize, progress: Duration) {
+    fn update_deadline(&mut self, wanted: usize, progress: Duration) {
         let here = self.buffer.len();
         if here == 0 {
             self.due = None;
         } else if self.due.is_none_or(|(part, _)| here >= part) {
-            let part = here.saturating_add(wanted.min(PROGRESS));
+            let part = here.saturating_add(wanted.min(MIN_PROGRESS_BYTES));
             self.due = Some((part, Instant::now() + progress));
         }
     }
@@ -166,7 +166,7 @@ impl FrameReader {
     /// Reads the available bytes, or returns `None` if there are none. After a short read, the socket is not
     /// read again until more data arrives.
     async fn fill(&mut self, connection: &mut Connection, wanted: usize) -> Option<io::Result<usize>> {
-        let trusted = TRUSTED.saturating_sub(self.buffer.len());
+        let trusted = MAX_PREALLOCATION.saturating_sub(self.buffer.len());
         self.buffer.reserve(if trusted > 0 { wanted.min(trusted) } else { wanted });
         // Do not read past the end of a large request. The start of the next request would keep the large
         // buffer allocated, outside the budget, while it waits for its own reservation.
@@ -191,12 +191,12 @@ mod tests {
     /// Adds `arrived` bytes of a 1 MB request to `reader`, and returns the time until the next deadline.
     fn time_left(reader: &mut FrameReader, arrived: usize, progress: Duration) -> Duration {
         reader.buffer.extend_from_slice(&vec![0; arrived]);
-        reader.set_due(1_000_000 - reader.buffer.len(), progress);
+        reader.update_deadline(1_000_000 - reader.buffer.len(), progress);
         reader.due.map_or(Duration::MAX, |(_, due)| due - Instant::now())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_arrives_in_useful_parts_has_time_for_each() {
+    async fn only_enough_progress_extends_the_deadline() {
         let (mut reader, progress) = (FrameReader::default(), Duration::from_secs(10));
         assert_eq!(time_left(&mut reader, 0, progress), Duration::MAX, "no frame has started");
         assert_eq!(time_left(&mut reader, 4, progress), progress);
@@ -208,6 +208,6 @@ mod tests {
                 "a trickle must not extend the deadline"
             );
         }
-        assert_eq!(time_left(&mut reader, PROGRESS, progress), progress);
+        assert_eq!(time_left(&mut reader, MIN_PROGRESS_BYTES, progress), progress);
     }
 }

@@ -12,13 +12,13 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Connection, news::News};
+use super::{Connection, log_limiter::LogLimiter};
 
 /// Maximum number of concurrent handshakes.
-const AT_A_TIME: usize = 256;
+const MAX_HANDSHAKES: usize = 256;
 /// Maximum number of concurrent handshakes per IP address. Many clients may share an address behind a
 /// gateway.
-const WITH_ONE_ADDRESS: usize = 64;
+const MAX_HANDSHAKES_PER_IP: usize = 64;
 /// Maximum time from accepting a connection to completing its handshake.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -29,11 +29,11 @@ pub struct Handshakes {
     /// A semaphore for each address that has a running or waiting handshake.
     by_ip: Mutex<HashMap<IpAddr, Arc<Semaphore>>>,
     /// Rate limiter for logging failed handshakes.
-    pub news: News,
+    pub news: LogLimiter,
 }
 
 /// A guard that removes an address from `by_ip` when its last handshake ends.
-struct Turn<'a> {
+struct AddressGuard<'a> {
     handshakes: &'a Handshakes,
     ip: IpAddr,
     turns: Arc<Semaphore>,
@@ -41,7 +41,11 @@ struct Turn<'a> {
 
 impl Default for Handshakes {
     fn default() -> Self {
-        Handshakes { all: Semaphore::new(AT_A_TIME), by_ip: Mutex::default(), news: News::default() }
+        Handshakes {
+            all: Semaphore::new(MAX_HANDSHAKES),
+            by_ip: Mutex::default(),
+            news: LogLimiter::default(),
+        }
     }
 }
 
@@ -69,15 +73,15 @@ impl Handshakes {
         connection.accept_tls(config.clone(), left).await
     }
 
-    fn turn(&self, ip: IpAddr) -> Turn<'_> {
+    fn turn(&self, ip: IpAddr) -> AddressGuard<'_> {
         let ip = ip.to_canonical();
-        let new = || Arc::new(Semaphore::new(WITH_ONE_ADDRESS));
+        let new = || Arc::new(Semaphore::new(MAX_HANDSHAKES_PER_IP));
         let turns = self.by_ip.lock().entry(ip).or_insert_with(new).clone();
-        Turn { handshakes: self, ip, turns }
+        AddressGuard { handshakes: self, ip, turns }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for AddressGuard<'_> {
     fn drop(&mut self) {
         let mut by_ip = self.handshakes.by_ip.lock();
         // One reference is in the map, and one is ours.

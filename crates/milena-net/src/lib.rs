@@ -1,6 +1,6 @@
 //! Broker networking: accepts connections, encrypts them, and splits their byte streams into request frames.
 //!
-//! - [`Listener`] accepts TCP connections, and [`Entrance`] applies a listener's TLS config to them.
+//! - [`Listener`] accepts TCP connections, and [`ListenerState`] applies a listener's TLS config to them.
 //! - [`Connection`] is the only type that reads from or writes to a socket, so other crates need not know
 //!   whether a connection is encrypted.
 //! - [`FrameReader`] reads requests from a connection.
@@ -12,14 +12,15 @@
 mod admission;
 mod connected;
 mod connection;
-mod entrance;
+mod deprecated;
 mod fair_share;
 mod frames;
 mod handshakes;
 mod limits;
 mod listener;
-mod news;
-mod places;
+mod listener_state;
+mod log_limiter;
+mod pending;
 mod referrals;
 mod send;
 mod socket;
@@ -30,11 +31,12 @@ mod tls;
 pub use admission::{ConnectionLimits, Connections, Slot};
 pub use connected::ConnectedClients;
 pub use connection::{Connection, Peer};
-pub use entrance::{Addresses, Entrance, host_for};
+pub use deprecated::*;
 pub use fair_share::FairShare;
 pub use frames::{Frame, FrameLimits, FrameReader};
-pub use limits::{Limits, WaitingAnswer};
+pub use limits::{Limits, QueuedResponse};
 pub use listener::{Listener, with_both_families};
-pub use news::News;
-pub use places::Places;
+pub use listener_state::{Addresses, ListenerState, host_for};
+pub use log_limiter::LogLimiter;
+pub use pending::PendingConnections;
 pub use referrals::Referrals;

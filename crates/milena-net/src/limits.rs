@@ -8,13 +8,13 @@ use std::sync::{
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use super::{admission::Connections, handshakes::Handshakes, news::News};
+use super::{admission::Connections, handshakes::Handshakes, log_limiter::LogLimiter};
 
 /// Granularity of the request memory budget, in bytes.
 const UNIT: usize = 1024;
 
 /// By default, requests may use 1/N of the memory available to the process.
-const REQUESTS_SHARE: usize = 4;
+const REQUEST_MEMORY_DIVISOR: usize = 4;
 
 /// A broker's connection limits, and its memory budgets for in-flight requests and unsent responses.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct Limits {
     /// The TLS handshakes in progress.
     pub handshakes: Arc<Handshakes>,
     /// Rate limiter for logging clients that use the wrong protocol.
-    pub misunderstood: News,
+    pub misunderstood: LogLimiter,
     request_memory: Arc<Semaphore>,
     request_units: usize,
     /// The memory budget for responses that clients have not read yet.
@@ -40,15 +40,15 @@ impl Limits {
     pub fn new(request_bytes: usize, response_bytes: usize) -> Limits {
         let request_bytes = match request_bytes {
             usize::MAX => {
-                milena_system::available_memory().map_or(usize::MAX, |bytes| bytes / REQUESTS_SHARE)
+                milena_system::available_memory().map_or(usize::MAX, |bytes| bytes / REQUEST_MEMORY_DIVISOR)
             }
             set => set,
         };
         let request_units = (request_bytes / UNIT).clamp(1, u32::MAX as usize);
         Limits {
-            connections: Arc::new(Connections::new(files())),
+            connections: Arc::new(Connections::new(open_file_limit())),
             handshakes: Arc::default(),
-            misunderstood: News::default(),
+            misunderstood: LogLimiter::default(),
             request_memory: Arc::new(Semaphore::new(request_units)),
             request_units,
             responses: Responses::new(response_bytes),
@@ -69,7 +69,7 @@ impl Limits {
 }
 
 /// Returns the open file limit of this process.
-fn files() -> usize {
+fn open_file_limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
@@ -84,7 +84,7 @@ pub struct Responses {
 
 /// One response's share of the response budget, which is released on drop.
 #[derive(Debug)]
-pub struct WaitingAnswer<'a> {
+pub struct QueuedResponse<'a> {
     responses: &'a Responses,
     bytes: usize,
 }
@@ -115,12 +115,12 @@ impl Responses {
     }
 
     /// Registers a waiting response that holds no memory yet.
-    pub fn waiting(&self) -> WaitingAnswer<'_> {
-        WaitingAnswer { responses: self, bytes: 0 }
+    pub fn waiting(&self) -> QueuedResponse<'_> {
+        QueuedResponse { responses: self, bytes: 0 }
     }
 }
 
-impl WaitingAnswer<'_> {
+impl QueuedResponse<'_> {
     /// Sets the number of bytes that the response holds.
     pub fn holds(&mut self, bytes: usize) {
         let (waiting, limit) = (&self.responses.waiting, self.responses.limit);
@@ -135,7 +135,7 @@ impl WaitingAnswer<'_> {
     }
 }
 
-impl Drop for WaitingAnswer<'_> {
+impl Drop for QueuedResponse<'_> {
     fn drop(&mut self) {
         self.holds(0);
     }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_wait_for_room() {
+    fn responses_wait_while_the_budget_is_exhausted() {
         let responses = Responses::new(100);
         let (mut one, mut two) = (responses.waiting(), responses.waiting());
         one.holds(60);
@@ -163,10 +163,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_get_a_part_of_the_memory_there_is() {
+    async fn default_request_budget_is_a_share_of_available_memory() {
         let limits = Limits::new(usize::MAX, 1);
         let available = milena_system::available_memory().unwrap();
-        assert!(limits.request_units <= available / REQUESTS_SHARE / UNIT);
+        assert!(limits.request_units <= available / REQUEST_MEMORY_DIVISOR / UNIT);
         assert!(limits.request(100).await.is_some());
     }
 }

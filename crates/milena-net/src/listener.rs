@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clients_of_both_families_are_shown_in_their_own() {
+    async fn dual_stack_listener_reports_unmapped_addresses() {
         let one: SocketAddr = "10.0.0.1:9092".parse().unwrap();
         assert_eq!(with_both_families(one), one);
         let listener = Listener::bind(with_both_families(([0, 0, 0, 0], 0).into()), "").await.unwrap();

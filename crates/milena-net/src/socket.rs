@@ -12,11 +12,11 @@ use tracing::debug;
 ///
 /// A default that paces packets (BBR) would wait for a timer every 64 KiB. Reno sends as fast as the peer
 /// reads and is always available.
-const WITHIN_THE_MACHINE: &str = "reno";
+const SAME_HOST_CONGESTION_CONTROL: &str = "reno";
 
 /// Minimum limit on a connection's unsent bytes. With a much lower limit, the writer would be woken for every
 /// packet.
-const LEAST_UNSENT: usize = 16 * 1024;
+const MIN_UNSENT_BYTES: usize = 16 * 1024;
 
 /// Sets `TCP_NODELAY` and the configured buffer sizes. `open` is the number of open connections.
 ///
@@ -39,8 +39,8 @@ pub fn prepare(stream: &TcpStream, config: &BrokerConfig, open: usize) -> io::Re
             debug!(setting, %error, "failed to set the socket option; keeping the default");
         }
     }
-    if stays_here(stream)?
-        && let Err(error) = set_congestion_control(stream, WITHIN_THE_MACHINE)
+    if is_same_host(stream)?
+        && let Err(error) = set_congestion_control(stream, SAME_HOST_CONGESTION_CONTROL)
     {
         debug!(%error, "failed to set congestion control for a same-host connection; keeping the default");
     }
@@ -56,7 +56,7 @@ pub fn limit_receive_buffer(stream: &TcpStream, bytes: usize) {
 }
 
 /// Returns whether both ends of the connection are on this host.
-fn stays_here(stream: &TcpStream) -> io::Result<bool> {
+fn is_same_host(stream: &TcpStream) -> io::Result<bool> {
     let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
     Ok(local == peer || peer.to_canonical().is_loopback())
 }
@@ -64,10 +64,10 @@ fn stays_here(stream: &TcpStream) -> io::Result<bool> {
 /// Returns the limit on unsent bytes (`TCP_NOTSENT_LOWAT`) for a new connection when `open` connections are
 /// open.
 ///
-/// The Kth connection gets 1/K of the shared budget, but at least `LEAST_UNSENT`. N stalled connections
+/// The Kth connection gets 1/K of the shared budget, but at least `MIN_UNSENT_BYTES`. N stalled connections
 /// therefore hold about ln(N) times the budget, plus their minimums.
 fn unsent(config: &BrokerConfig, open: usize) -> Option<u32> {
-    let part = config.queued_unsent_bytes.checked_div(open).unwrap_or(usize::MAX).max(LEAST_UNSENT);
+    let part = config.queued_unsent_bytes.checked_div(open).unwrap_or(usize::MAX).max(MIN_UNSENT_BYTES);
     let part = u32::try_from(part).unwrap_or(u32::MAX);
     (config.unsent_bytes > 0).then(|| config.unsent_bytes.min(part))
 }
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_connections_the_less_of_each() {
+    fn unsent_limit_shrinks_with_more_connections() {
         let defaults = config(&[]);
         let parts = [(0, 262_144), (256, 262_144), (512, 131_072), (4096, 16_384), (10_000, 16_384)];
         for (open, part) in parts {
@@ -104,7 +104,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn what_is_set_is_told_to_the_system() {
+    async fn configured_socket_options_are_applied() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let socket = SockRef::from(&stream);

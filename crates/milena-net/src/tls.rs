@@ -17,9 +17,9 @@ use tokio::net::TcpStream;
 use super::send;
 
 /// Maximum number of bytes per read system call.
-const MOST_READ: usize = 256 * 1024;
+const MAX_READ_BYTES: usize = 256 * 1024;
 /// Maximum number of bytes to encrypt per write. Whatever a slow client has not read of them stays in memory.
-const MOST_SENT: usize = 4 * RECORD;
+const MAX_WRITE_BYTES: usize = 4 * RECORD;
 
 thread_local! {
     /// Scratch buffers that all connections on this thread share. Their contents are valid only within one
@@ -49,7 +49,7 @@ struct Stream {
     /// Encrypted bytes that the socket has not accepted yet.
     unsent: BytesMut,
     /// Number of plaintext bytes to report as written once `unsent` is empty.
-    promised: usize,
+    pending_plaintext: usize,
     /// The reason why nothing more can be read.
     end: Option<End>,
 }
@@ -69,15 +69,15 @@ impl Tls {
             partial: Vec::new(),
             plain: BytesMut::new(),
             unsent: BytesMut::new(),
-            promised: 0,
+            pending_plaintext: 0,
             end: None,
         }))
     }
 
     /// Runs the handshake to completion.
-    pub async fn shake_hands(&self, tcp: &TcpStream) -> io::Result<()> {
+    pub async fn handshake(&self, tcp: &TcpStream) -> io::Result<()> {
         // Generate the ClientHello, if this is the client side.
-        self.0.lock().work(&mut Buffer::default(), &mut Buffer::default(), 0, &mut |_| {});
+        self.0.lock().process(&mut Buffer::default(), &mut Buffer::default(), 0, &mut |_| {});
         loop {
             self.flush(tcp).await?;
             if let Some(end) = self.0.lock().end.take() {
@@ -86,7 +86,7 @@ impl Tls {
             if self.0.lock().state == State::Open {
                 return Ok(());
             }
-            self.receive(tcp, MOST_READ).await?;
+            self.receive(tcp, MAX_READ_BYTES).await?;
         }
     }
 
@@ -98,7 +98,7 @@ impl Tls {
     /// Ends the session so that the connection can continue in plaintext. Both sides send `close_notify`, and
     /// neither reads past the other's.
     pub async fn leave(&self, tcp: &TcpStream) -> io::Result<()> {
-        self.0.lock().say_goodbye()?;
+        self.0.lock().send_close_notify()?;
         loop {
             self.flush(tcp).await?;
             let missing = {
@@ -143,7 +143,7 @@ impl Tls {
 
     /// Returns whether a read would complete without the socket, because plaintext is buffered or the stream
     /// has ended.
-    pub fn has_news(&self) -> bool {
+    pub fn is_readable(&self) -> bool {
         let stream = self.0.lock();
         !stream.plain.is_empty() || stream.end.is_some()
     }
@@ -169,7 +169,7 @@ impl Tls {
     }
 
     /// Reads ciphertext with `from`, and passes up to `room` bytes of plaintext to `put`. Returns the number
-    /// of bytes passed, or 0 if the peer has closed the connection. Call [`Tls::answer`] afterward.
+    /// of bytes passed, or 0 if the peer has closed the connection. Call [`Tls::flush_replies`] afterward.
     pub fn read(
         &self,
         from: &mut dyn FnMut(&mut [u8]) -> io::Result<usize>,
@@ -194,7 +194,7 @@ impl Tls {
                 return end.result();
             }
             let most = room.saturating_add((room / RECORD + 1).saturating_mul(OVERHEAD));
-            let read = stream.receive(most.clamp(RECORD + OVERHEAD, MOST_READ), from, room, put)?;
+            let read = stream.receive(most.clamp(RECORD + OVERHEAD, MAX_READ_BYTES), from, room, put)?;
             if read > 0 {
                 return Ok(read);
             }
@@ -203,7 +203,7 @@ impl Tls {
 
     /// Sends the TLS messages that a read has triggered, such as key updates or alerts. Anything that the
     /// socket does not accept now is sent with the next write.
-    pub fn answer(&self, tcp: &TcpStream) {
+    pub fn flush_replies(&self, tcp: &TcpStream) {
         let _ = self.0.lock().flush(tcp);
     }
 
@@ -213,7 +213,7 @@ impl Tls {
     /// returns `WouldBlock`, and the caller must retry with the same bytes.
     pub fn write(&self, tcp: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().write(tcp, |stream, buffers| {
-            let bytes = bytes.get(..MOST_SENT).unwrap_or(bytes);
+            let bytes = bytes.get(..MAX_WRITE_BYTES).unwrap_or(bytes);
             stream.encrypt(bytes, &mut buffers.encrypted)
         })
     }
@@ -223,7 +223,7 @@ impl Tls {
         self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
             for slice in slices {
-                let left = MOST_SENT.saturating_sub(buffers.plain.filled().len());
+                let left = MAX_WRITE_BYTES.saturating_sub(buffers.plain.filled().len());
                 buffers.plain.extend(slice.get(..left).unwrap_or(slice));
             }
             stream.encrypt(buffers.plain.filled(), &mut buffers.encrypted)
@@ -234,7 +234,7 @@ impl Tls {
     pub fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
         let written = self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
-            send::read_some(frame, &mut buffers.plain, MOST_SENT)?;
+            send::read_some(frame, &mut buffers.plain, MAX_WRITE_BYTES)?;
             stream.encrypt(buffers.plain.filled(), &mut buffers.encrypted)
         })?;
         frame.advance(written);
@@ -242,9 +242,9 @@ impl Tls {
     }
 
     /// Sends `close_notify`, if the socket accepts it without blocking.
-    pub fn say_goodbye(&self, tcp: &TcpStream) {
+    pub fn send_close_notify(&self, tcp: &TcpStream) {
         let mut stream = self.0.lock();
-        if stream.say_goodbye().is_ok() {
+        if stream.send_close_notify().is_ok() {
             let _ = stream.flush(tcp);
         }
     }
@@ -273,11 +273,11 @@ impl Stream {
                 self.end = Some(End::PlainText);
                 return Ok(0);
             }
-            Ok(self.work(arrived, encrypted, room, put))
+            Ok(self.process(arrived, encrypted, room, put))
         })
     }
 
-    fn work(
+    fn process(
         &mut self,
         arrived: &mut Buffer,
         encrypted: &mut Buffer,
@@ -320,7 +320,7 @@ impl Stream {
         Ok(plain.len())
     }
 
-    fn say_goodbye(&mut self) -> io::Result<()> {
+    fn send_close_notify(&mut self) -> io::Result<()> {
         let mut encrypted = Buffer::default();
         self.session.close(&mut self.partial, &mut encrypted).map_err(broken)?;
         self.unsent.extend_from_slice(encrypted.filled());
@@ -334,10 +334,10 @@ impl Stream {
         tcp: &TcpStream,
         encrypt: impl FnOnce(&mut Stream, &mut Buffers) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if self.promised == 0 {
+        if self.pending_plaintext == 0 {
             self.flush(tcp)?;
             BUFFERS.with_borrow_mut(|buffers| {
-                self.promised = encrypt(self, buffers)?;
+                self.pending_plaintext = encrypt(self, buffers)?;
                 let bytes = buffers.encrypted.filled();
                 let sent = match tcp.try_write(bytes) {
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
@@ -348,7 +348,7 @@ impl Stream {
             })?;
         }
         self.flush(tcp)?;
-        Ok(take(&mut self.promised))
+        Ok(take(&mut self.pending_plaintext))
     }
 
     fn flush(&mut self, tcp: &TcpStream) -> io::Result<()> {

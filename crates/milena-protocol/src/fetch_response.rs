@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes};
 use uuid::Uuid;
 
 use crate::codec::EncodeError;
-use crate::form::{Form, LeaderEndpoint, current_leader, leader_endpoints, varint};
+use crate::encoding::{Encoding, LeaderEndpoint, current_leader, leader_endpoints, varint};
 use crate::gather::{FileRange, FrameWriter, ResponseFrame};
 
 /// First version with `throttle_time_ms`.
@@ -57,7 +57,7 @@ impl Records {
 
 /// The contents of a Fetch response.
 #[derive(Debug, Clone, Default)]
-pub struct FetchAnswer {
+pub struct FetchResponseData {
     /// Top-level error code, or 0.
     pub error_code: i16,
     /// Fetch session ID, or 0.
@@ -104,14 +104,14 @@ pub struct FetchedPartition {
     pub records: Records,
 }
 
-impl FetchAnswer {
+impl FetchResponseData {
     /// Encodes the response in the given version.
     ///
     /// # Errors
     /// Fails if a value is too long for its length field.
     pub fn into_frame(self, version: i16, correlation_id: i32) -> Result<ResponseFrame, EncodeError> {
-        let form = Form { flexible: version >= FLEXIBLE };
-        let mut out = Encoder { version, form, frame: FrameWriter::default() };
+        let encoding = Encoding { flexible: version >= FLEXIBLE };
+        let mut out = Encoder { version, encoding, frame: FrameWriter::default() };
         out.frame.tail().put_i32(correlation_id);
         out.no_tags();
         if version >= THROTTLE {
@@ -136,7 +136,7 @@ impl FetchAnswer {
 
 struct Encoder {
     version: i16,
-    form: Form,
+    encoding: Encoding,
     frame: FrameWriter,
 }
 
@@ -145,7 +145,7 @@ impl Encoder {
         if self.version >= TOPIC_IDS {
             self.frame.tail().put_slice(topic.id.as_bytes());
         } else {
-            self.form.string(self.frame.tail(), topic.name.as_bytes())?;
+            self.encoding.string(self.frame.tail(), topic.name.as_bytes())?;
         }
         self.array(topic.partitions.len());
         for partition in topic.partitions {
@@ -178,7 +178,7 @@ impl Encoder {
             self.frame.tail().put_i32(partition.preferred_read_replica);
         }
         self.records(partition.records)?;
-        if self.form.flexible {
+        if self.encoding.flexible {
             self.partition_tags(partition.diverging, partition.leader);
         }
         Ok(())
@@ -187,7 +187,7 @@ impl Encoder {
     fn records(&mut self, records: Records) -> Result<(), EncodeError> {
         let length = records.len();
         match i32::try_from(length) {
-            Ok(_) if self.form.flexible => varint(self.frame.tail(), length + 1),
+            Ok(_) if self.encoding.flexible => varint(self.frame.tail(), length + 1),
             Ok(fits) => self.frame.tail().put_i32(fits),
             Err(_) => return Err(EncodeError::TooLarge { length }),
         }
@@ -215,11 +215,11 @@ impl Encoder {
     }
 
     fn array(&mut self, count: usize) {
-        self.form.array(self.frame.tail(), count);
+        self.encoding.array(self.frame.tail(), count);
     }
 
     fn no_tags(&mut self) {
-        self.form.no_tags(self.frame.tail());
+        self.encoding.no_tags(self.frame.tail());
     }
 }
 

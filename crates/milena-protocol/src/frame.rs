@@ -71,7 +71,7 @@ fn announced_length(buffer: &[u8], limit: usize) -> Result<Option<usize>, FrameE
     let length = i32::from_be_bytes(*first);
     match usize::try_from(length) {
         Ok(fits) if fits <= limit => Ok(Some(fits)),
-        _ => Err(refusal(first, length, limit)),
+        _ => Err(invalid_length_error(first, length, limit)),
     }
 }
 
@@ -79,7 +79,7 @@ fn announced_length(buffer: &[u8], limit: usize) -> Result<Option<usize>, FrameE
 const HTTP_STARTS: [&[u8; LENGTH_BYTES]; 10] =
     [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC", b"PRI "];
 
-fn refusal(first: &[u8; LENGTH_BYTES], length: i32, limit: usize) -> FrameError {
+fn invalid_length_error(first: &[u8; LENGTH_BYTES], length: i32, limit: usize) -> FrameError {
     // A TLS record of type handshake (22), versions 3.0 to 3.4.
     if matches!(first, [22, 3, 0..=4, _]) {
         return FrameError::Tls { length, limit };

@@ -18,7 +18,7 @@ use crate::frame::LENGTH_BYTES;
 pub const SHARE_THRESHOLD: usize = 2048;
 
 /// Initial buffer size in bytes. Enough for most responses without records.
-const FIRST_CAPACITY: usize = 512;
+const INITIAL_CAPACITY: usize = 512;
 
 /// Builds a [`ResponseFrame`] from pieces.
 ///
@@ -35,7 +35,7 @@ pub struct FrameWriter {
 
 impl Default for FrameWriter {
     fn default() -> Self {
-        let mut tail = BytesMut::with_capacity(FIRST_CAPACITY);
+        let mut tail = BytesMut::with_capacity(INITIAL_CAPACITY);
         tail.resize(LENGTH_BYTES, 0);
         Self { pieces: VecDeque::new(), sealed: 0, head: None, tail }
     }

@@ -8,23 +8,25 @@
 //! 4. [`response_frame`] encodes the response as a [`ResponseFrame`].
 //!
 //! Produce requests, Produce responses and Fetch responses are on the data path and have dedicated codecs
-//! that do not copy large record batches: [`ProduceRequest`], [`ProduceAnswer`] and [`FetchAnswer`].
+//! that do not copy large record batches: [`ProduceRequest`], [`ProduceResponseWriter`] and
+//! [`FetchResponseData`].
 //!
 //! Every length and count in a request is checked against the available bytes before anything is allocated,
 //! so decoding takes memory proportional to the size of the request.
 
 mod api;
 mod codec;
+mod deprecated;
+mod encoding;
 mod fetch_response;
-mod form;
 pub mod frame;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod gather;
 mod head;
-mod later;
 pub mod legacy;
 pub mod messages;
+mod newer_versions;
 mod produce_request;
 mod produce_response;
 mod shape;
@@ -33,13 +35,14 @@ pub use api::{API_COUNT, ApiRequest, request_header_version, response_header_ver
 pub use codec::{
     DecodeError, EncodeError, decode_request, decode_request_within, encode_response, response_frame,
 };
-pub use fetch_response::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
-pub use form::LeaderEndpoint;
+pub use deprecated::*;
+pub use encoding::LeaderEndpoint;
+pub use fetch_response::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 pub use frame::{FrameError, split_frame};
 pub use gather::{FileRange, FramePiece, FrameWriter, ResponseFrame};
 pub use head::{HeadError, RequestHead};
 pub use kafka_protocol::messages::ApiKey;
 pub use kafka_protocol::protocol::{StrBytes, VersionRange};
 pub use produce_request::{ProduceRequest, ProducedPartition, ProducedTopic, ProducedTopics};
-pub use produce_response::{PartitionAnswer, ProduceAnswer};
-pub use shape::{MAX_ELEMENTS, Problem, ShapeError};
+pub use produce_response::{ProducePartitionResult, ProduceResponseWriter};
+pub use shape::{MAX_ELEMENTS, ShapeError, ShapeErrorKind};

@@ -4,7 +4,7 @@ use bytes::BufMut;
 use uuid::Uuid;
 
 use crate::codec::EncodeError;
-use crate::form::{Form, LeaderEndpoint, current_leader, leader_endpoints, varint};
+use crate::encoding::{Encoding, LeaderEndpoint, current_leader, leader_endpoints, varint};
 use crate::frame::LENGTH_BYTES;
 
 /// First version with `throttle_time_ms`.
@@ -24,7 +24,7 @@ const TOPIC_IDS: i16 = 13;
 
 /// The result for one partition in a Produce response.
 #[derive(Clone, Copy, Debug)]
-pub struct PartitionAnswer<'a> {
+pub struct ProducePartitionResult<'a> {
     /// Partition index.
     pub index: i32,
     /// Error code, or 0.
@@ -45,29 +45,29 @@ pub struct PartitionAnswer<'a> {
 
 /// Writes a Produce response frame incrementally: each topic, followed by its partitions.
 #[derive(Debug)]
-pub struct ProduceAnswer<'a> {
+pub struct ProduceResponseWriter<'a> {
     version: i16,
-    form: Form,
+    encoding: Encoding,
     out: &'a mut Vec<u8>,
     /// Number of partitions that remain to be written for the current topic.
     partitions: usize,
 }
 
-impl<'a> ProduceAnswer<'a> {
+impl<'a> ProduceResponseWriter<'a> {
     /// Clears `out` and starts a response with `topics` topics.
     pub fn begin(
         out: &'a mut Vec<u8>,
         version: i16,
         correlation_id: i32,
         topics: usize,
-    ) -> ProduceAnswer<'a> {
-        let form = Form { flexible: version >= FLEXIBLE };
+    ) -> ProduceResponseWriter<'a> {
+        let encoding = Encoding { flexible: version >= FLEXIBLE };
         out.clear();
         out.put_bytes(0, LENGTH_BYTES);
         out.put_i32(correlation_id);
-        form.no_tags(out);
-        form.array(out, topics);
-        ProduceAnswer { version, form, out, partitions: 0 }
+        encoding.no_tags(out);
+        encoding.array(out, topics);
+        ProduceResponseWriter { version, encoding, out, partitions: 0 }
     }
 
     /// Starts a topic, identified as in the request. Exactly `partitions` partitions must follow.
@@ -78,12 +78,12 @@ impl<'a> ProduceAnswer<'a> {
         if self.version >= TOPIC_IDS {
             self.out.put_slice(id.as_bytes());
         } else {
-            self.form.string(self.out, name)?;
+            self.encoding.string(self.out, name)?;
         }
-        self.form.array(self.out, partitions);
+        self.encoding.array(self.out, partitions);
         self.partitions = partitions;
         if partitions == 0 {
-            self.form.no_tags(self.out);
+            self.encoding.no_tags(self.out);
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl<'a> ProduceAnswer<'a> {
     ///
     /// # Errors
     /// Returns [`EncodeError::TooLarge`] for an error message of 32 KiB or more.
-    pub fn partition(&mut self, partition: &PartitionAnswer<'_>) -> Result<(), EncodeError> {
+    pub fn partition(&mut self, partition: &ProducePartitionResult<'_>) -> Result<(), EncodeError> {
         self.out.put_i32(partition.index);
         self.out.put_i16(partition.error_code);
         self.out.put_i64(partition.base_offset);
@@ -110,23 +110,23 @@ impl<'a> ProduceAnswer<'a> {
                 varint(self.out, 1);
                 current_leader(self.out, 0, leader);
             }
-            None => self.form.no_tags(self.out),
+            None => self.encoding.no_tags(self.out),
         }
         self.partitions = self.partitions.saturating_sub(1);
         if self.partitions == 0 {
-            self.form.no_tags(self.out);
+            self.encoding.no_tags(self.out);
         }
         Ok(())
     }
 
-    fn messages(&mut self, partition: &PartitionAnswer<'_>) -> Result<(), EncodeError> {
-        self.form.array(self.out, partition.refused_records.len());
+    fn messages(&mut self, partition: &ProducePartitionResult<'_>) -> Result<(), EncodeError> {
+        self.encoding.array(self.out, partition.refused_records.len());
         for (index, why) in partition.refused_records {
             self.out.put_i32(*index);
-            self.form.nullable_string(self.out, Some(why))?;
-            self.form.no_tags(self.out);
+            self.encoding.nullable_string(self.out, Some(why))?;
+            self.encoding.no_tags(self.out);
         }
-        self.form.nullable_string(self.out, partition.error_message)
+        self.encoding.nullable_string(self.out, partition.error_message)
     }
 
     /// Writes the throttle time and the endpoints of the leaders that partitions refer to, and fills in the
@@ -141,7 +141,7 @@ impl<'a> ProduceAnswer<'a> {
         if self.version >= LEADERS {
             leader_endpoints(self.out, endpoints)?;
         } else {
-            self.form.no_tags(self.out);
+            self.encoding.no_tags(self.out);
         }
         let length = self.out.len().saturating_sub(LENGTH_BYTES);
         let announced = i32::try_from(length).map_err(|_| EncodeError::TooLarge { length })?;

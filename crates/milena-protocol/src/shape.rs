@@ -10,10 +10,10 @@
 //! them like any other integer. An allocator that rejects the allocation also aborts the process.
 
 mod cluster;
+mod configs;
 mod data;
 mod groups;
 mod notation;
-mod settings;
 mod topics;
 mod transactions;
 mod walk;
@@ -40,12 +40,12 @@ pub struct ShapeError {
     /// Kafka's name for the invalid field.
     pub field: &'static str,
     /// What is wrong with the field.
-    pub problem: Problem,
+    pub problem: ShapeErrorKind,
 }
 
 /// The reason why a field is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum Problem {
+pub enum ShapeErrorKind {
     /// The declared length exceeds the remaining bytes.
     #[error("expected {wanted} bytes or elements, but only {left} bytes remain")]
     Short {
@@ -74,7 +74,7 @@ pub enum Problem {
     LeftOver(usize),
 }
 
-impl Problem {
+impl ShapeErrorKind {
     fn at(self, field: &'static str) -> ShapeError {
         ShapeError { field, problem: self }
     }

@@ -56,7 +56,7 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// Fails like [`Batch::recompressed`].
     pub fn renumbered(&self, codec: impl Into<Codec>, limit: usize) -> Result<Bytes, RecordsError> {
-        let mut batch = BatchBuilder::rest_of(&self.header)?.compression(codec);
+        let mut batch = BatchBuilder::from_original(&self.header)?.compression(codec);
         let records = self.records(limit)?;
         for record in &records {
             let Record { timestamp, key, value, headers, .. } = record?;

@@ -19,7 +19,7 @@ pub struct BatchBuilder {
     header: BatchHeader,
     codec: Codec,
     /// Last offset of the original batch, if this batch replaces one.
-    covers: Option<i64>,
+    original_last_offset: Option<i64>,
     /// The encoded, uncompressed records.
     encoded: Vec<u8>,
 }
@@ -44,7 +44,7 @@ impl BatchBuilder {
             base_sequence: NO_SEQUENCE,
             record_count: 0,
         };
-        Self { header, codec: Codec::default(), covers: None, encoded: Vec::new() }
+        Self { header, codec: Codec::default(), original_last_offset: None, encoded: Vec::new() }
     }
 
     /// Starts a batch for the records that are retained from the batch `whole`, as in compaction. It keeps
@@ -52,10 +52,10 @@ impl BatchBuilder {
     ///
     /// # Errors
     /// Returns [`RecordsError::UnknownCompression`] if the original's codec is unknown.
-    pub fn rest_of(whole: &BatchHeader) -> Result<Self, RecordsError> {
+    pub fn from_original(whole: &BatchHeader) -> Result<Self, RecordsError> {
         let mut builder = Self::new(whole.base_offset);
         builder.codec = whole.compression()?.into();
-        builder.covers = Some(whole.last_offset());
+        builder.original_last_offset = Some(whole.last_offset());
         let empty = builder.header;
         let has_base = whole.attributes.has_delete_horizon();
         let max_timestamp = match whole.timestamp_type() {
@@ -211,7 +211,7 @@ impl BatchBuilder {
             return Err(RecordsError::Empty);
         }
         let mut header = self.header;
-        if let Some(last_offset) = self.covers {
+        if let Some(last_offset) = self.original_last_offset {
             let delta = last_offset.saturating_sub(header.base_offset);
             header.last_offset_delta = i32::try_from(delta).unwrap_or(header.last_offset_delta);
         }

@@ -2,8 +2,8 @@
 
 mod gzip;
 mod lz4;
-mod pieces;
 mod snappy;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod zstd;
@@ -13,13 +13,13 @@ use std::io::Write;
 use crate::{Codec, Compression, RecordsError, memory::Claim};
 
 pub(crate) use lz4::{Lz4Header, has_linked_blocks};
-pub(crate) use pieces::{Memory, Pieces};
+pub(crate) use stream::{Decompressor, MemoryCheck};
 
 /// Decompresses `input` to at most `limit` bytes. The caller must hold a [`Claim`] for as long as it keeps
 /// the result.
 ///
 /// # Errors
-/// Fails like [`Pieces::advance`].
+/// Fails like [`Decompressor::advance`].
 pub(crate) fn decompress(
     codec: Compression,
     input: &[u8],
@@ -27,7 +27,7 @@ pub(crate) fn decompress(
     lz4_header: Lz4Header,
 ) -> Result<Vec<u8>, RecordsError> {
     let claim = Claim::open();
-    let mut pieces = Pieces::new(codec, input, limit, lz4_header)?.within_memory(Memory::Decoder);
+    let mut pieces = Decompressor::new(codec, input, limit, lz4_header)?.within_memory(MemoryCheck::Decoder);
     let mut out = Vec::new();
     while pieces.advance()? {
         claim.grow_to(out.len().saturating_add(pieces.piece().len()))?;

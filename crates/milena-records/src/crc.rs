@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_known_again_in_a_batch_that_is_stamped_anew() {
+    fn same_records_match_despite_a_new_timestamp() {
         for len in [0, 1, 100, 70_000] {
             let value = vec![5; len];
             let sent = checksum(1_000, &value);

@@ -17,14 +17,15 @@ mod batches;
 mod builder;
 mod compression;
 mod crc;
+mod deprecated;
 mod error;
 mod header;
-mod heads;
 pub mod legacy;
 mod memory;
 mod reader;
 mod record;
-mod refused;
+mod record_errors;
+mod scan;
 mod validate;
 pub mod varint;
 mod writer;
@@ -43,11 +44,11 @@ pub use header::{
     NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, PREFIX_LEN,
     head_with, increment_sequence, restamped_header,
 };
-pub use heads::RecordHead;
 pub use legacy::{MessageFormat, down_convert, up_convert};
 pub use memory::{BatchMemory, limit_batch_memory};
 pub use record::{Header, Headers, Record};
-pub use refused::{RecordFault, RefusedRecords};
+pub use record_errors::{RecordFault, RefusedRecords};
+pub use scan::RecordHead;
 pub use validate::{ProduceBatch, ProduceRules, validate_produce};
 
 #[cfg(test)]

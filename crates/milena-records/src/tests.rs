@@ -3,11 +3,11 @@
 mod batches;
 mod building;
 mod headers;
-mod heads;
 mod hostile;
 mod kafka;
 mod message_sets;
 mod produce;
+mod scan;
 
 use bytes::Bytes;
 

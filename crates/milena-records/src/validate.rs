@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::compression::{Memory, has_linked_blocks};
+use crate::compression::{MemoryCheck, has_linked_blocks};
 use crate::header::{HEADER_LEN, MAX_LENGTH, NO_TIMESTAMP};
 use crate::{Batch, BatchHeader, Compression, RecordFault, RecordsError, RefusedRecords, TimestampType};
 
@@ -31,7 +31,7 @@ pub struct ProduceRules {
 
 /// The default of `max.decompressed.message.bytes`, which means unlimited. Only a lower value costs an extra
 /// pass over the records.
-const ANY_RECORD_BYTES: usize = 2_147_483_639;
+const UNLIMITED_RECORD_BYTES: usize = 2_147_483_639;
 
 impl ProduceRules {
     /// Returns Kafka's topic defaults. The decompression limit is the maximum size of an uncompressed batch.
@@ -46,7 +46,7 @@ impl ProduceRules {
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
             max_decompressed_bytes: MAX_LENGTH,
-            max_decompressed_record_bytes: ANY_RECORD_BYTES,
+            max_decompressed_record_bytes: UNLIMITED_RECORD_BYTES,
         }
     }
 
@@ -137,10 +137,10 @@ pub fn validate_produce(bytes: &[u8], rules: &ProduceRules) -> Result<ProduceBat
             "frames with linked blocks are not supported, because Kafka clients cannot read them".to_owned();
         return Err(RecordsError::Decompress { codec: compression, reason });
     }
-    if compression != Compression::None && rules.max_decompressed_record_bytes < ANY_RECORD_BYTES {
+    if compression != Compression::None && rules.max_decompressed_record_bytes < UNLIMITED_RECORD_BYTES {
         batch.check_record_sizes(rules.max_decompressed_record_bytes, rules.max_decompressed_bytes)?;
     }
-    let Records { newest, is_numbered } = check_records(&batch, rules)?;
+    let RecordSummary { newest, is_numbered } = check_records(&batch, rules)?;
     let max_timestamp = match rules.timestamp_type {
         TimestampType::CreateTime => newest,
         TimestampType::LogAppendTime => rules.now_ms,
@@ -182,19 +182,19 @@ fn check_header(header: &BatchHeader) -> Result<(), RecordsError> {
 }
 
 /// Facts collected from the records of a batch.
-struct Records {
+struct RecordSummary {
     /// The largest record timestamp.
     newest: i64,
     is_numbered: bool,
 }
 
-fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<Records, RecordsError> {
+fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<RecordSummary, RecordsError> {
     let bounds = rules.timestamp_bounds();
-    let mut found = Records { newest: NO_TIMESTAMP, is_numbered: true };
+    let mut found = RecordSummary { newest: NO_TIMESTAMP, is_numbered: true };
     let mut refused = RefusedRecords::default();
     let mut index = 0;
     // Compaction will hold all records of the batch in memory, so check now that they fit.
-    let memory = if rules.require_keys { Memory::Whole } else { Memory::Decoder };
+    let memory = if rules.require_keys { MemoryCheck::Whole } else { MemoryCheck::Decoder };
     batch.each_record_of_batch(rules.max_decompressed_bytes, memory, |record| {
         if rules.require_keys && !record.has_key {
             refused.add(index, RecordFault::NoKey);

@@ -23,7 +23,7 @@ mod tests {
     }
 
     #[test]
-    fn checking_and_placing_a_batch_allocates_nothing() {
+    fn validation_and_offset_assignment_allocate_nothing() {
         let rules = ProduceRules::defaults(2000);
         for codec in Compression::ALL {
             let bytes = produced(codec, b"value");
@@ -74,7 +74,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn noise_reserves_no_more_than_it_may(
+        fn random_input_allocates_bounded_memory(
             codec in prop::sample::select(Compression::ALL.to_vec()),
             counts in any::<(i32, i32)>(),
             start in 0_usize..60,

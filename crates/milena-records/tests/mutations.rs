@@ -35,7 +35,7 @@ fn with_crc(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-fn look_at(bytes: &[u8]) {
+fn parse_all(bytes: &[u8]) {
     let rules = ProduceRules { max_decompressed_bytes: LIMIT, ..ProduceRules::defaults(1_700_000_000_000) };
     let _ = validate_produce(bytes, &rules);
     let _ = validate_produce(bytes, &ProduceRules { require_keys: true, ..rules });
@@ -67,8 +67,8 @@ fn batches() {
     cases(4000, 4000, |random: &mut Random| {
         let sample = &samples[random.below(samples.len())];
         let bytes = mutate(random, sample);
-        look_at(&bytes);
-        look_at(&with_crc(bytes));
+        parse_all(&bytes);
+        parse_all(&with_crc(bytes));
     });
 }
 
@@ -99,7 +99,7 @@ fn message_sets() {
         for bytes in [mutate(random, sample), with_message_crc(mutate(random, sample))] {
             if let Ok(up) = up_convert(&bytes, LIMIT) {
                 Batch::parse(&up).unwrap().verify_crc().unwrap();
-                look_at(&up);
+                parse_all(&up);
             }
         }
     });

@@ -4,17 +4,19 @@
 //! systems, either slower or as no-ops. The `portable` feature selects the fallbacks on Linux too. The
 //! `testing` feature compiles both, so that tests on Linux can cover the fallbacks.
 
-mod each_file;
+mod deprecated;
 #[cfg(all(target_os = "linux", not(feature = "portable"), feature = "testing"))]
 #[allow(missing_docs)]
-mod either;
+mod dispatch;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable", feature = "testing"))]
 mod portable;
+mod sync_dir;
 
+pub use deprecated::*;
 #[cfg(all(target_os = "linux", not(feature = "portable"), feature = "testing"))]
-pub use either::*;
+pub use dispatch::*;
 #[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "testing")))]
 pub use linux::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]

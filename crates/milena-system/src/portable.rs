@@ -13,13 +13,14 @@ use rustix::{
     io::Errno,
 };
 
-use crate::each_file::sync_below;
+use crate::sync_dir::sync_recursively;
 
 /// Maximum number of bytes to copy from a file to a socket per call.
-const PIECE: usize = 64 * 1024;
+const COPY_CHUNK_BYTES: usize = 64 * 1024;
 
 /// The sysctl name of the boot ID.
-const BOOT: &str = if cfg!(target_os = "linux") { "kernel.random.boot_id" } else { "kern.bootsessionuuid" };
+const BOOT_ID_SYSCTL: &str =
+    if cfg!(target_os = "linux") { "kernel.random.boot_id" } else { "kern.bootsessionuuid" };
 
 /// An entry of the directory that is being listed.
 pub struct DirEntry<'a> {
@@ -91,12 +92,12 @@ pub fn drop_cache(_: &File) -> Result<(), Errno> {
 /// # Errors
 /// Returns the file system's error.
 pub fn sync_file_system(_: &File, path: &Path) -> io::Result<()> {
-    sync_below(path)
+    sync_recursively(path)
 }
 
 /// Returns `false`, because [`sync_file_system`] does not report writes that failed before it opened the
 /// file.
-pub fn syncs_tell_of_lost_writes(_: &File) -> bool {
+pub fn sync_reports_write_errors(_: &File) -> bool {
     false
 }
 
@@ -145,7 +146,7 @@ pub fn wait_for_write_back(_: &File, _: u64, _: u64) -> io::Result<()> {
 
 /// Returns the kernel's boot ID, or an empty string if it is unavailable.
 pub fn boot_id() -> String {
-    ask_system(BOOT).unwrap_or_default()
+    sysctl(BOOT_ID_SYSCTL).unwrap_or_default()
 }
 
 /// Returns an empty string, because successive mounts of a file system cannot be distinguished.
@@ -173,7 +174,7 @@ pub fn send_slices(socket: impl AsFd, slices: &[IoSlice<'_>], _more: bool) -> io
 /// # Errors
 /// Returns `WouldBlock` if the socket's buffer is full, or an error from the socket or the file.
 pub fn send_file(socket: impl AsFd, file: &File, position: u64, len: usize) -> io::Result<usize> {
-    let mut piece = vec![0; len.min(PIECE)];
+    let mut piece = vec![0; len.min(COPY_CHUNK_BYTES)];
     let read = file.read_at(&mut piece, position)?;
     piece.truncate(read);
     if piece.is_empty() { Ok(0) } else { Ok(rustix::io::write(socket, &piece)?) }
@@ -206,10 +207,10 @@ pub fn wake_reader_at(_: impl AsFd, _bytes: usize) {}
 pub use std::alloc::System as Heap;
 
 /// Does nothing. The allocator keeps its defaults.
-pub fn share_heaps() {}
+pub fn limit_malloc_arenas() {}
 
 /// Does nothing. The allocator keeps its defaults.
-pub fn fit_heaps(_limit: usize) {}
+pub fn tune_allocator(_limit: usize) {}
 
 /// Returns `None`, because there are no cgroups.
 pub fn memory_limit() -> Option<usize> {
@@ -218,11 +219,11 @@ pub fn memory_limit() -> Option<usize> {
 
 /// Returns the machine's total memory in bytes, or `None` if it is unknown.
 pub fn available_memory() -> Option<usize> {
-    ask_system("hw.memsize")?.parse().ok()
+    sysctl("hw.memsize")?.parse().ok()
 }
 
 /// Reads a kernel parameter with the `sysctl` command.
-fn ask_system(name: &str) -> Option<String> {
+fn sysctl(name: &str) -> Option<String> {
     let asked = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
     let said = String::from_utf8(asked.stdout).ok()?;
     asked.status.success().then(|| said.trim().to_owned())

@@ -56,7 +56,7 @@ fn a_directory_is_listed_and_synced() {
 }
 
 #[test]
-fn the_boot_of_the_machine_is_known() {
+fn boot_id_is_available_and_stable() {
     assert!(!boot_id().is_empty());
     assert_eq!(boot_id(), boot_id());
 }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_hold_what_is_at_most_their_bound() {
+    fn bucket_bounds_are_inclusive() {
         let (histogram, mut registry, mut text) =
             (TimeHistogram::default(), Registry::default(), String::new());
         registry.register("t", "", histogram.clone());

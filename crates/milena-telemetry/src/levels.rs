@@ -24,17 +24,17 @@ const QUIET_MODULES: [&str; 2] = ["kube_client", "kube_runtime"];
 static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
 
 struct Filter {
-    at_start: Levels,
-    set_since: Levels,
+    startup: Levels,
+    overrides: Levels,
     aliases: Aliases,
     handle: reload::Handle<Targets, Registry>,
 }
 
 impl Filter {
     fn in_force(&self) -> Levels {
-        let [at_start, set_since] =
-            [&self.at_start, &self.set_since].map(|levels| expand(levels, self.aliases));
-        at_start.into_iter().chain(set_since).collect()
+        let [startup, overrides] =
+            [&self.startup, &self.overrides].map(|levels| expand(levels, self.aliases));
+        startup.into_iter().chain(overrides).collect()
     }
 }
 
@@ -70,16 +70,16 @@ pub fn filter(levels: Levels) -> reload::Layer<Targets, Registry> {
 /// Like [`filter`], but a level that is set for an alias, now or later, also applies to the module behind it.
 pub fn filter_with_aliases(levels: Levels, aliases: Aliases) -> reload::Layer<Targets, Registry> {
     let quiet = QUIET_MODULES.map(|module| (module.to_owned(), LevelFilter::OFF));
-    let at_start: Levels = quiet.into_iter().chain(levels).collect();
-    let (layer, handle) = reload::Layer::new(expand(&at_start, aliases).into_iter().collect());
-    *FILTER.lock() = Some(Filter { at_start, set_since: Levels::new(), aliases, handle });
+    let startup: Levels = quiet.into_iter().chain(levels).collect();
+    let (layer, handle) = reload::Layer::new(expand(&startup, aliases).into_iter().collect());
+    *FILTER.lock() = Some(Filter { startup, overrides: Levels::new(), aliases, handle });
     layer
 }
 
 /// Edits the runtime overrides. A module whose override is removed returns to its startup level.
 pub fn change(edit: impl FnOnce(&mut Levels)) {
     if let Some(filter) = FILTER.lock().as_mut() {
-        edit(&mut filter.set_since);
+        edit(&mut filter.overrides);
         // This fails only if the subscriber has been dropped.
         let _ = filter.handle.reload(filter.in_force().into_iter().collect::<Targets>());
     }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_module_changes_and_goes_back() {
+    fn module_level_can_be_overridden_and_reset() {
         tracing_subscriber::registry()
             .with(filter_with_aliases(parse("info, a::quiet=off").unwrap(), &[("a::old", "new")]))
             .init();

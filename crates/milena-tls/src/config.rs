@@ -12,11 +12,11 @@ use rustls::{
 };
 use thiserror::Error;
 
-use crate::clients::Clients;
+use crate::client_verifier::ClientVerifier;
 
 /// An error from building a TLS config.
 #[derive(Debug, Error)]
-pub enum Unusable {
+pub enum ConfigError {
     /// A certificate or key is missing or is not valid PEM.
     #[error(transparent)]
     Pem(#[from] NotPem),
@@ -49,7 +49,7 @@ pub fn server_config(
     certificates: &[u8],
     key: &[u8],
     client_authorities: Option<&[u8]>,
-) -> Result<Arc<ServerConfig>, Unusable> {
+) -> Result<Arc<ServerConfig>, ConfigError> {
     build_server_config(certificates, key, client_authorities, true)
 }
 
@@ -57,11 +57,11 @@ pub fn server_config(
 ///
 /// # Errors
 /// Fails if a certificate or the key is invalid.
-pub fn server_config_for_all(
+pub fn server_config_with_optional_client_auth(
     certificates: &[u8],
     key: &[u8],
     client_authorities: Option<&[u8]>,
-) -> Result<Arc<ServerConfig>, Unusable> {
+) -> Result<Arc<ServerConfig>, ConfigError> {
     build_server_config(certificates, key, client_authorities, false)
 }
 
@@ -69,23 +69,24 @@ fn build_server_config(
     certificates: &[u8],
     key: &[u8],
     client_authorities: Option<&[u8]>,
-    demands_certificate: bool,
-) -> Result<Arc<ServerConfig>, Unusable> {
+    requires_certificate: bool,
+) -> Result<Arc<ServerConfig>, ConfigError> {
     let chain = read_certificates(certificates)?;
     let key = read_private_key(key)?;
     let builder = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(Unusable::Pair)?;
+        .map_err(ConfigError::Pair)?;
     let builder = match client_authorities {
         Some(authorities) => {
             let (trusted, roots) = (read_certificates(authorities)?, read_authorities(authorities)?);
-            let mut clients = Clients::new(trusted, &roots, provider()).map_err(Unusable::Authorities)?;
-            clients.is_mandatory = demands_certificate;
+            let mut clients =
+                ClientVerifier::new(trusted, &roots, provider()).map_err(ConfigError::Authorities)?;
+            clients.is_mandatory = requires_certificate;
             builder.with_client_cert_verifier(Arc::new(clients))
         }
         None => builder.with_no_client_auth(),
     };
-    let pair = certified_key(chain, key).map_err(Unusable::Pair)?;
+    let pair = certified_key(chain, key).map_err(ConfigError::Pair)?;
     let mut config = builder.with_cert_resolver(Arc::new(pair));
     config.ignore_client_order = true;
     if client_authorities.is_some() {
@@ -95,7 +96,7 @@ fn build_server_config(
         config.send_tls13_tickets = 0;
     } else {
         // Use session tickets, so that the server stores no resumption state.
-        config.ticketer = ring::Ticketer::new().map_err(Unusable::Pair)?;
+        config.ticketer = ring::Ticketer::new().map_err(ConfigError::Pair)?;
         config.send_tls13_tickets = 1;
     }
     Ok(Arc::new(config))
@@ -105,10 +106,10 @@ fn build_server_config(
 ///
 /// # Errors
 /// Fails if there is no certificate or a certificate is invalid.
-pub fn client_config(authorities: &[u8]) -> Result<Arc<ClientConfig>, Unusable> {
+pub fn client_config(authorities: &[u8]) -> Result<Arc<ClientConfig>, ConfigError> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(Unusable::Pair)?;
+        .map_err(ConfigError::Pair)?;
     Ok(Arc::new(builder.with_root_certificates(read_authorities(authorities)?).with_no_client_auth()))
 }
 
@@ -116,7 +117,7 @@ pub fn client_config(authorities: &[u8]) -> Result<Arc<ClientConfig>, Unusable> 
 ///
 /// # Errors
 /// Fails if there is no certificate or a certificate cannot be parsed.
-pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
     Ok(milena_certificates::read_certificates(text)?)
 }
 
@@ -124,12 +125,26 @@ pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Un
 ///
 /// # Errors
 /// Fails if there is no certificate or a certificate is invalid.
-pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, Unusable> {
+pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, ConfigError> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(text)? {
-        roots.add(certificate).map_err(Unusable::Authority)?;
+        roots.add(certificate).map_err(ConfigError::Authority)?;
     }
     Ok(roots)
+}
+
+/// The former name of [`ConfigError`].
+#[deprecated(note = "renamed to `ConfigError`")]
+pub type Unusable = ConfigError;
+
+/// The former name of [`server_config_with_optional_client_auth`].
+#[deprecated(note = "renamed to `server_config_with_optional_client_auth`")]
+pub fn server_config_for_all(
+    certificates: &[u8],
+    key: &[u8],
+    client_authorities: Option<&[u8]>,
+) -> Result<Arc<ServerConfig>, ConfigError> {
+    server_config_with_optional_client_auth(certificates, key, client_authorities)
 }
 
 #[cfg(test)]
@@ -139,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_used_is_refused_with_its_cause() {
+    fn invalid_certificates_and_keys_are_rejected_with_a_reason() {
         let one = || generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let (CertifiedKey { cert, signing_key }, other) = (one(), one());
         let (cert, key, other) = (cert.pem(), signing_key.serialize_pem(), other.signing_key.serialize_pem());

@@ -5,7 +5,7 @@
 //! PEM certificates and keys.
 
 mod buffer;
-mod clients;
+mod client_verifier;
 pub mod config;
 mod session;
 

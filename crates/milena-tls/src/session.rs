@@ -56,10 +56,10 @@ pub struct Received {
 
 /// Something to encrypt in an open session.
 #[derive(Clone, Copy)]
-enum Say<'a> {
+enum Outgoing<'a> {
     Data(&'a [u8]),
     /// A `close_notify` alert.
-    Goodbye,
+    CloseNotify,
 }
 
 /// The outcome of one step of the state machine.
@@ -69,8 +69,8 @@ enum Next {
     /// The peer has sent `close_notify`.
     PeerClosed,
     /// The outgoing message has been encrypted.
-    Said,
-    Waits(State),
+    Encrypted,
+    Waiting(State),
 }
 
 impl fmt::Debug for Session {
@@ -126,9 +126,9 @@ impl Session {
             let (discard, next) = self.step(left, &mut plain, outgoing, None);
             used = used.saturating_add(discard);
             match next {
-                Ok(Next::Again | Next::Said) => {}
+                Ok(Next::Again | Next::Encrypted) => {}
                 Ok(Next::PeerClosed) => self.peer_closed = true,
-                Ok(Next::Waits(state)) => {
+                Ok(Next::Waiting(state)) => {
                     let state = if self.peer_closed { State::Closed } else { state };
                     return Received { used, state: Ok(state) };
                 }
@@ -150,7 +150,7 @@ impl Session {
     /// # Errors
     /// Fails if the handshake is incomplete or the session has ended.
     pub fn send(&mut self, held: &mut [u8], plain: &[u8], outgoing: &mut Buffer) -> Result<(), Error> {
-        self.say(held, Say::Data(plain), outgoing)
+        self.send_message(held, Outgoing::Data(plain), outgoing)
     }
 
     /// Appends a `close_notify` alert to `outgoing`. `held` is the same as for [`Session::send`].
@@ -158,12 +158,17 @@ impl Session {
     /// # Errors
     /// Fails if the handshake is incomplete or the session has ended.
     pub fn close(&mut self, held: &mut [u8], outgoing: &mut Buffer) -> Result<(), Error> {
-        self.say(held, Say::Goodbye, outgoing)
+        self.send_message(held, Outgoing::CloseNotify, outgoing)
     }
 
     /// Encrypts `what` into `outgoing`. Nothing new is read from `held`, but rustls expects to find any
     /// partially received message there.
-    fn say(&mut self, held: &mut [u8], what: Say<'_>, outgoing: &mut Buffer) -> Result<(), Error> {
+    fn send_message(
+        &mut self,
+        held: &mut [u8],
+        what: Outgoing<'_>,
+        outgoing: &mut Buffer,
+    ) -> Result<(), Error> {
         if self.is_broken {
             return Err(Error::General("the session has ended".to_owned()));
         }
@@ -171,24 +176,24 @@ impl Session {
             match self.step(held, &mut |_| {}, outgoing, Some(what)).1? {
                 Next::Again => {}
                 Next::PeerClosed => self.peer_closed = true,
-                Next::Said => return Ok(()),
-                Next::Waits(_) => return Err(Error::HandshakeNotComplete),
+                Next::Encrypted => return Ok(()),
+                Next::Waiting(_) => return Err(Error::HandshakeNotComplete),
             }
         }
     }
 
-    /// Advances the state machine by one step, either processing input or encrypting `say`. Returns the
+    /// Advances the state machine by one step, either processing input or encrypting `message`. Returns the
     /// number of input bytes consumed and the outcome.
     fn step(
         &mut self,
         incoming: &mut [u8],
         plain: &mut dyn FnMut(&[u8]),
         outgoing: &mut Buffer,
-        say: Option<Say<'_>>,
+        message: Option<Outgoing<'_>>,
     ) -> (usize, Result<Next, Error>) {
         match &mut self.end {
-            End::Server(end) => handle(end.process_tls_records(incoming), plain, outgoing, say),
-            End::Client(end) => handle(end.process_tls_records(incoming), plain, outgoing, say),
+            End::Server(end) => handle(end.process_tls_records(incoming), plain, outgoing, message),
+            End::Client(end) => handle(end.process_tls_records(incoming), plain, outgoing, message),
         }
     }
 }
@@ -197,7 +202,7 @@ fn handle<Data>(
     status: UnbufferedStatus<'_, '_, Data>,
     plain: &mut dyn FnMut(&[u8]),
     outgoing: &mut Buffer,
-    say: Option<Say<'_>>,
+    message: Option<Outgoing<'_>>,
 ) -> (usize, Result<Next, Error>) {
     let mut discard = status.discard;
     let next = status.state.and_then(|state| match state {
@@ -210,7 +215,7 @@ fn handle<Data>(
             Ok(Next::Again)
         }
         ConnectionState::EncodeTlsData(mut data) => {
-            let encoded = into_room(outgoing, 0, |room| match data.encode(room) {
+            let encoded = write_with_retry(outgoing, 0, |room| match data.encode(room) {
                 Ok(written) => Ok(written),
                 Err(EncodeError::InsufficientSize(size)) => Err(Some(size)),
                 Err(EncodeError::AlreadyEncoded) => Err(None),
@@ -222,13 +227,13 @@ fn handle<Data>(
             data.done();
             Ok(Next::Again)
         }
-        ConnectionState::WriteTraffic(traffic) => match say {
-            Some(say) => encrypt(traffic, say, outgoing).map(|()| Next::Said),
-            None => Ok(Next::Waits(State::Open)),
+        ConnectionState::WriteTraffic(traffic) => match message {
+            Some(message) => encrypt(traffic, message, outgoing).map(|()| Next::Encrypted),
+            None => Ok(Next::Waiting(State::Open)),
         },
-        ConnectionState::BlockedHandshake => Ok(Next::Waits(State::Handshake)),
+        ConnectionState::BlockedHandshake => Ok(Next::Waiting(State::Handshake)),
         ConnectionState::PeerClosed => Ok(Next::PeerClosed),
-        ConnectionState::Closed => Ok(Next::Waits(State::Closed)),
+        ConnectionState::Closed => Ok(Next::Waiting(State::Closed)),
         // The remaining state is early data, which is never enabled.
         _ => Err(Error::General("unexpected TLS connection state".to_owned())),
     });
@@ -237,17 +242,19 @@ fn handle<Data>(
 
 fn encrypt<Data>(
     mut traffic: WriteTraffic<'_, Data>,
-    say: Say<'_>,
+    message: Outgoing<'_>,
     outgoing: &mut Buffer,
 ) -> Result<(), Error> {
-    let room = match say {
-        Say::Data(plain) => plain.len().saturating_add((plain.len() / RECORD + 1).saturating_mul(OVERHEAD)),
-        Say::Goodbye => OVERHEAD,
+    let room = match message {
+        Outgoing::Data(plain) => {
+            plain.len().saturating_add((plain.len() / RECORD + 1).saturating_mul(OVERHEAD))
+        }
+        Outgoing::CloseNotify => OVERHEAD,
     };
-    into_room(outgoing, room, |room| {
-        let written = match say {
-            Say::Data(plain) => traffic.encrypt(plain, room),
-            Say::Goodbye => traffic.queue_close_notify(room),
+    write_with_retry(outgoing, room, |room| {
+        let written = match message {
+            Outgoing::Data(plain) => traffic.encrypt(plain, room),
+            Outgoing::CloseNotify => traffic.queue_close_notify(room),
         };
         written.map_err(|error| match error {
             EncryptError::InsufficientSize(size) => Some(size),
@@ -258,7 +265,7 @@ fn encrypt<Data>(
 
 /// Appends to `outgoing` by calling `write` with at least `room` bytes of spare space. Retries once if
 /// `write` asks for more.
-fn into_room(
+fn write_with_retry(
     outgoing: &mut Buffer,
     room: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, Option<InsufficientSizeError>>,

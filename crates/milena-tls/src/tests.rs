@@ -48,23 +48,23 @@ struct End {
     session: Session,
     arrives: Vec<u8>,
     shown: usize,
-    told: Vec<u8>,
+    plaintext: Vec<u8>,
     state: State,
 }
 
 impl End {
     fn new(session: Session) -> End {
-        End { session, arrives: Vec::new(), shown: 0, told: Vec::new(), state: State::Handshake }
+        End { session, arrives: Vec::new(), shown: 0, plaintext: Vec::new(), state: State::Handshake }
     }
 
     /// Delivers `bytes` more bytes to the session and returns its output.
     fn take(&mut self, bytes: usize) -> Buffer {
         let mut answer = Buffer::default();
         self.shown = (self.shown + bytes).min(self.arrives.len());
-        let told = &mut self.told;
+        let plaintext = &mut self.plaintext;
         let received = self.session.receive(
             &mut self.arrives[..self.shown],
-            |plain| told.extend_from_slice(plain),
+            |plain| plaintext.extend_from_slice(plain),
             &mut answer,
         );
         self.arrives.drain(..received.used);
@@ -109,7 +109,7 @@ proptest! {
                 ends[other].arrives.extend_from_slice(answer.filled());
             }
         }
-        prop_assert!(ends[0].told == wanted[0] && ends[1].told == wanted[1]);
+        prop_assert!(ends[0].plaintext == wanted[0] && ends[1].plaintext == wanted[1]);
         prop_assert_eq!(ends[0].session.peer_certificates().len(), 1);
     }
 }
@@ -128,7 +128,7 @@ fn opened() -> [End; 2] {
 }
 
 #[test]
-fn a_goodbye_is_understood_and_nothing_behind_it_is_touched() {
+fn bytes_after_close_notify_are_not_consumed() {
     let [mut client, mut server] = opened();
     let mut sent = Buffer::default();
     client.session.send(&mut [], b"last words", &mut sent).unwrap();
@@ -137,12 +137,12 @@ fn a_goodbye_is_understood_and_nothing_behind_it_is_touched() {
     sent.extend(b"in plain text");
     server.arrives.extend_from_slice(sent.filled());
     server.take(records);
-    assert_eq!((server.told.as_slice(), server.state), (&b"last words"[..], State::Closed));
+    assert_eq!((server.plaintext.as_slice(), server.state), (&b"last words"[..], State::Closed));
     assert_eq!(server.arrives, b"in plain text");
 }
 
 #[test]
-fn a_changed_byte_ends_the_session_and_the_other_side_is_told() {
+fn tampered_record_ends_the_session_with_an_alert() {
     let [mut client, mut server] = opened();
     let mut sent = Buffer::default();
     client.session.send(&mut [], b"acks=all", &mut sent).unwrap();
@@ -156,7 +156,7 @@ fn a_changed_byte_ends_the_session_and_the_other_side_is_told() {
 }
 
 #[test]
-fn a_server_that_is_not_believed_is_told_so() {
+fn untrusted_server_receives_an_alert() {
     let ((mut client, _), (_, mut server)) = (ends(&TLS13), ends(&TLS13));
     let [mut hello, mut flight, mut alert] = [(); 3].map(|()| Buffer::default());
     client.receive(&mut [], |_| {}, &mut hello);
@@ -164,12 +164,12 @@ fn a_server_that_is_not_believed_is_told_so() {
     // More handshake messages follow the certificate.
     let refused = client.receive(flight.filled_mut(), |_| {}, &mut alert);
     assert!(matches!(refused.state, Err(rustls::Error::InvalidCertificate(_))), "{refused:?}");
-    let told = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
-    assert!(matches!(told.state, Err(rustls::Error::AlertReceived(_))), "{told:?}");
+    let plaintext = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
+    assert!(matches!(plaintext.state, Err(rustls::Error::AlertReceived(_))), "{plaintext:?}");
 }
 
 #[test]
-fn records_are_sent_while_a_message_of_the_session_has_arrived_in_part() {
+fn send_works_while_a_handshake_message_is_partially_received() {
     let (client, server) = ends_with_records(&TLS13, Some(32));
     let [mut client, mut server] = [client, server].map(End::new);
     server.arrives.extend_from_slice(client.take(0).filled());
@@ -185,7 +185,7 @@ fn records_are_sent_while_a_message_of_the_session_has_arrived_in_part() {
     server.arrives.extend_from_slice(sent.filled());
     server.take(usize::MAX / 2);
     client.take(usize::MAX / 2);
-    assert_eq!((server.told.as_slice(), client.arrives.len()), (&b"meanwhile"[..], 0));
+    assert_eq!((server.plaintext.as_slice(), client.arrives.len()), (&b"meanwhile"[..], 0));
 }
 
 #[test]

@@ -52,7 +52,7 @@ async fn read(connection: &Connection, length: usize, rooms: &[usize]) -> Vec<u8
 }
 
 #[test]
-fn whatever_is_written_is_read_however_both_are_cut() {
+fn data_round_trips_with_any_read_and_write_sizes() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let sizes = || prop::collection::vec(prop_oneof![1usize..100, 1usize..200_000], 1..8);
     let cases = (0usize..400_000, 0usize..400_000, sizes(), sizes(), any::<bool>());
@@ -82,7 +82,7 @@ fn whatever_is_written_is_read_however_both_are_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frame_in_files_is_encrypted_on_its_way() {
+async fn file_backed_frame_is_sent_over_tls() {
     let (one, mut other) = encrypted_pair().await;
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&bytes(500_000)).unwrap();
@@ -115,10 +115,10 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
     let (one, other) = encrypted_pair().await;
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();
     assert_eq!(read(&other, 6, &[64]).await, b"secret");
-    let patience = crate::testing::TEST_TIMEOUT;
+    let time_limit = crate::testing::TEST_TIMEOUT;
     // The side that finishes first starts sending plaintext immediately.
     let speak = |connection: Connection| async move {
-        let mut connection = connection.leave_tls(patience).await.unwrap();
+        let mut connection = connection.leave_tls(time_limit).await.unwrap();
         assert!(!connection.is_encrypted());
         connection.write_all(&mut [IoSlice::new(b"in plain text")]).await.unwrap();
         let mut heard = [0; 13];
@@ -131,7 +131,7 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
 }
 
 #[tokio::test]
-async fn plain_text_is_told_from_a_handshake() {
+async fn plaintext_client_on_a_tls_port_is_detected() {
     let (one, other) = pair().await;
     one.write_all(&mut [IoSlice::new(&[0, 0, 0, 30, 0, 18])]).await.unwrap();
     let rcgen::CertifiedKey { cert, signing_key } =

@@ -3,7 +3,7 @@
 use std::{io::Read, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use milena_protocol::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
+use milena_protocol::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 use milena_records::{Batch, BatchBuilder, Batches};
 use milena_storage::{Log, LogConfig, Origin};
 use tokio::net::TcpListener;
@@ -30,7 +30,7 @@ fn log(dir: &Path) -> Log {
 }
 
 /// Returns a Fetch response that references the whole log as a file range.
-fn answer(log: &Log) -> ResponseFrame {
+fn fetch_response(log: &Log) -> ResponseFrame {
     let slice = log.reader().locate(0, usize::MAX, i64::MAX, true).unwrap().unwrap();
     let range = FileRange::new(slice.file, slice.position, slice.len, &slice.changes, slice.seen);
     let partition = FetchedPartition {
@@ -46,7 +46,7 @@ fn answer(log: &Log) -> ResponseFrame {
         records: Records::File(range),
     };
     let topic = FetchedTopic { name: "t".into(), id: uuid::Uuid::nil(), partitions: vec![partition] };
-    FetchAnswer { topics: vec![topic], ..FetchAnswer::default() }.into_frame(12, 1).unwrap()
+    FetchResponseData { topics: vec![topic], ..FetchResponseData::default() }.into_frame(12, 1).unwrap()
 }
 
 /// Writes until the socket would block or the frame is complete.
@@ -63,10 +63,10 @@ fn fill(stream: &TcpStream, frame: &mut ResponseFrame) -> io::Result<()> {
 
 /// Truncates the log at `offset` before the client has read anything, then appends different batches. Returns
 /// how many old and how many new batches the client receives.
-async fn cut_at(offset: i64) -> (i64, i64) {
+async fn truncate_at(offset: i64) -> (i64, i64) {
     let dir = tempfile::tempdir().unwrap();
     let mut log = log(dir.path());
-    let mut frame = answer(&log);
+    let mut frame = fetch_response(&log);
     let mut before = [io::IoSlice::new(&[]); 4];
     let (count, _) = frame.slices(&mut before);
     let head: usize = before[..count].iter().map(|slice| slice.len()).sum();
@@ -96,12 +96,12 @@ async fn cut_at(offset: i64) -> (i64, i64) {
     assert!(error.to_string().contains("truncated"), "{error}");
     drop(stream);
     let got = reader.join().unwrap();
-    judge(&got[head..])
+    count_valid_batches(&got[head..])
 }
 
 /// Counts the old and new batches that a client would accept. Asserts that their offsets are consecutive and
 /// that the old batches come first.
-fn judge(bytes: &[u8]) -> (i64, i64) {
+fn count_valid_batches(bytes: &[u8]) -> (i64, i64) {
     let (mut old, mut new) = (0, 0);
     for batch in Batches::new(bytes) {
         let Ok(batch) = batch else { break };
@@ -121,17 +121,17 @@ fn judge(bytes: &[u8]) -> (i64, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_not_sent_yet_is_never_sent() {
-    let (old, new) = cut_at(BATCHES - 10).await;
+async fn truncation_aborts_the_unsent_part_of_a_response() {
+    let (old, new) = truncate_at(BATCHES - 10).await;
     assert!(old > 0 && old < BATCHES - 10, "{old} batches");
     assert_eq!(new, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_on_its_way_never_becomes_another_history() {
+async fn client_never_receives_batches_appended_after_truncation() {
     // The kernel sends from the page cache, so the client may see the new contents of the page that contains
     // the truncation point.
-    let (old, new) = cut_at(5).await;
+    let (old, new) = truncate_at(5).await;
     assert!((5..BATCHES).contains(&old), "{old} batches");
     assert_eq!(new, 0);
 }

@@ -22,7 +22,7 @@ fn later_versions_extend_the_schemas() {
 }
 
 #[test]
-fn what_has_no_codec_has_no_versions() {
+fn api_without_codec_has_no_versions() {
     assert!(supported_versions(ApiKey::Vote as i16).is_none());
     assert!(supported_versions(ApiKey::AllocateProducerIds as i16).is_none());
 }

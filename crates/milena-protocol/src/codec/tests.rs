@@ -12,7 +12,7 @@ fn encoded<R: ApiRequest>(version: i16, response: &R::Response) -> Bytes {
 }
 
 #[test]
-fn a_request_is_decoded_whole() {
+fn request_decodes_and_trailing_bytes_are_ignored() {
     let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(true);
     let mut body = BytesMut::new();
     request.encode(&mut body, 9).unwrap();
@@ -48,7 +48,7 @@ fn a_response_of_api_versions_has_no_tagged_fields_in_its_header() {
 }
 
 #[test]
-fn what_a_version_cannot_say_is_an_error() {
+fn unencodable_response_is_an_error() {
     let response = ListGroupsResponse::default().with_groups(vec![
         list_groups_response::ListedGroup::default()
             .with_group_id(StrBytes::from_string("g".repeat(40_000)).into()),
@@ -64,7 +64,7 @@ fn what_a_version_cannot_say_is_an_error() {
 }
 
 #[test]
-fn a_frame_says_its_length() {
+fn frame_starts_with_its_length() {
     let mut frame = response_frame::<HeartbeatRequest>(0, 77, &HeartbeatResponse::default()).unwrap();
     let Some(FramePiece::Memory(bytes)) = frame.pop_piece() else { panic!("expected one in-memory piece") };
     assert_eq!(bytes.as_ref(), [0, 0, 0, 6, 0, 0, 0, 77, 0, 0]);

@@ -12,7 +12,7 @@ use super::*;
 use crate::response_frame;
 
 /// Builds a response that uses every field of `version`, both as our type and as the `kafka-protocol` type.
-fn answers(version: i16, records: &Bytes) -> (FetchAnswer, FetchResponse) {
+fn responses(version: i16, records: &Bytes) -> (FetchResponseData, FetchResponse) {
     let id = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
     let partitions = [(0, None, None), (300, Some((3, 77)), None), (2, Some((1, 5)), Some((9, 4)))];
     let mut ours = Vec::new();
@@ -53,7 +53,7 @@ fn answers(version: i16, records: &Bytes) -> (FetchAnswer, FetchResponse) {
         theirs.push(data);
     }
     let session_id = if version >= 7 { 99 } else { 0 };
-    let ours = FetchAnswer {
+    let ours = FetchResponseData {
         error_code: 0,
         session_id,
         topics: vec![FetchedTopic { name: "orders".into(), id, partitions: ours }],
@@ -98,11 +98,11 @@ fn bytes(mut frame: ResponseFrame) -> Bytes {
 }
 
 #[test]
-fn every_version_is_what_the_schema_says() {
+fn every_version_matches_the_schema_encoder() {
     for size in [0, 10, 200, 20_000] {
         let records = Bytes::from(vec![7; size]);
         for version in 0..=18 {
-            let (ours, theirs) = answers(version, &records);
+            let (ours, theirs) = responses(version, &records);
             let ours = bytes(ours.into_frame(version, 5).unwrap());
             let theirs = bytes(response_frame::<FetchRequest>(version, 5, &theirs).unwrap());
             assert_eq!(ours, theirs, "version {version}, {size} bytes of records");
@@ -111,10 +111,10 @@ fn every_version_is_what_the_schema_says() {
 }
 
 #[test]
-fn nothing_and_errors_in_every_version() {
+fn empty_and_error_responses_match_the_schema_encoder() {
     for version in 0..=18 {
         let error_code = if version >= 7 { 70 } else { 0 };
-        let ours = FetchAnswer { error_code, ..FetchAnswer::default() };
+        let ours = FetchResponseData { error_code, ..FetchResponseData::default() };
         let theirs = FetchResponse::default().with_error_code(error_code);
         let ours = bytes(ours.into_frame(version, 5).unwrap());
         assert_eq!(ours, bytes(response_frame::<FetchRequest>(version, 5, &theirs).unwrap()), "{version}");
@@ -122,14 +122,14 @@ fn nothing_and_errors_in_every_version() {
 }
 
 #[test]
-fn records_in_files_are_left_there() {
+fn file_backed_records_are_not_read_into_memory() {
     use std::io::Write;
     let mut file = tempfile::tempfile().unwrap();
     let content: Vec<u8> = (0..10_000_u32).map(|at| u8::try_from(at % 251).unwrap()).collect();
     file.write_all(&content).unwrap();
     let file = std::sync::Arc::new(file);
     for version in [4, 11, 12, 18] {
-        let (mut ours, theirs) = answers(version, &Bytes::copy_from_slice(&content[100..5_100]));
+        let (mut ours, theirs) = responses(version, &Bytes::copy_from_slice(&content[100..5_100]));
         let counter = std::sync::Arc::default();
         for partition in &mut ours.topics[0].partitions {
             partition.records = Records::File(FileRange::new(file.clone(), 100, 5_000, &counter, 0));

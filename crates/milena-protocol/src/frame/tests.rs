@@ -25,7 +25,7 @@ fn the_limit_itself_is_allowed() {
 }
 
 #[test]
-fn refusals_name_length_and_limit() {
+fn errors_include_length_and_limit() {
     let cases: [(&[u8], &str); 5] = [
         (&1001_i32.to_be_bytes(), "1001"),
         (&(-2_i32).to_be_bytes(), "-2"),
@@ -42,7 +42,7 @@ fn refusals_name_length_and_limit() {
 
 proptest! {
     #[test]
-    fn frames_come_out_as_they_went_in(
+    fn frames_round_trip(
         bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 0..6),
         step in 1_usize..30,
     ) {

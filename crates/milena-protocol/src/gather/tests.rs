@@ -32,7 +32,7 @@ fn written(frame: &ResponseFrame, part: usize) -> Vec<u8> {
 }
 
 #[test]
-fn pieces_follow_each_other_however_little_is_written_at_once() {
+fn partial_writes_preserve_order() {
     let file = Arc::new(tempfile::tempfile().unwrap());
     let mut frame = FrameWriter::default();
     let (few, many) = (pattern(SHARE_THRESHOLD - 1), pattern(SHARE_THRESHOLD));
@@ -58,7 +58,7 @@ fn pieces_follow_each_other_however_little_is_written_at_once() {
 }
 
 #[test]
-fn many_bytes_are_referred_to() {
+fn large_buffers_are_not_copied() {
     let (few, many) = (pattern(SHARE_THRESHOLD - 1), pattern(SHARE_THRESHOLD));
     let mut frame = FrameWriter::default();
     frame.put_memory(few);
@@ -71,7 +71,7 @@ fn many_bytes_are_referred_to() {
 }
 
 #[test]
-fn a_range_knows_when_its_file_has_changed() {
+fn range_detects_file_change() {
     let changes = Arc::default();
     let file = Arc::new(tempfile::tempfile().unwrap());
     let range = FileRange::new(file, 0, 1, &changes, 0);

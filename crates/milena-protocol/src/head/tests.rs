@@ -44,7 +44,7 @@ fn version_2_has_tagged_fields_that_are_skipped() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_can_be_answered() {
+fn header_parses_for_unknown_api_versions_version() {
     let (head, _) = parse(&frame(API_VERSIONS, 120, b"\0\x02me\0rest")).unwrap();
     assert_eq!((head.api_version, head.correlation_id), (120, 77));
 }
@@ -57,7 +57,7 @@ fn an_unknown_api_has_a_header_too() {
 }
 
 #[test]
-fn malformed_headers_say_where() {
+fn header_errors_name_the_field() {
     assert_eq!(parse(&Bytes::from_static(&[0])), Err(HeadError::Short("the API key")));
     assert_eq!(parse(&frame(PRODUCE, 3, b"\0\x09me")), Err(HeadError::Short("the client id")));
     assert_eq!(parse(&frame(PRODUCE, 3, b"\xff\xfe")), Err(HeadError::ClientIdLength(-2)));
@@ -76,7 +76,7 @@ proptest! {
     }
 
     #[test]
-    fn what_the_crate_writes_is_read(
+    fn parses_headers_encoded_by_kafka_protocol(
         api_key in 0_i16..95,
         version in 0_i16..20,
         correlation_id: i32,

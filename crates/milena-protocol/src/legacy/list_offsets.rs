@@ -17,7 +17,7 @@ pub fn max_num_offsets(asked: &ListOffsetsPartition) -> usize {
     usize::try_from(asked.current_leader_epoch).unwrap_or(0)
 }
 
-fn are_of_one_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsPartitionResponse) -> bool {
+fn is_same_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsPartitionResponse) -> bool {
     one.partition_index == next.partition_index && one.error_code == 0 && next.error_code == 0
 }
 
@@ -48,7 +48,7 @@ impl ApiRequest for ListOffsetsRequest {
     ) -> Result<(), WireError> {
         out.array(&response.topics, |out, topic| {
             out.string(&topic.name)?;
-            let partitions: Vec<_> = topic.partitions.chunk_by(are_of_one_partition).collect();
+            let partitions: Vec<_> = topic.partitions.chunk_by(is_same_partition).collect();
             out.array(&partitions, |out, answers| {
                 let [first, ..] = answers else { return Ok(()) };
                 out.int32(first.partition_index);

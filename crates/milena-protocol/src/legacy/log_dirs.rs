@@ -32,7 +32,7 @@ impl ApiRequest for DescribeLogDirsRequest {
         response: &Self::Response,
         out: &mut Writer<impl ByteBufMut>,
     ) -> Result<(), WireError> {
-        out.flexible(|output| crate::later::describe_log_dirs(response, output))
+        out.flexible(|output| crate::newer_versions::describe_log_dirs(response, output))
     }
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {

@@ -17,7 +17,7 @@ impl ApiRequest for OffsetCommitRequest {
     const LATER_VERSIONS: i16 = 1;
 
     fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
-        body.flexible(version, crate::later::offset_commit)
+        body.flexible(version, crate::newer_versions::offset_commit)
     }
 
     fn decode_legacy(version: i16, body: &mut Reader) -> Result<Self, WireError> {
@@ -57,7 +57,7 @@ impl ApiRequest for OffsetFetchRequest {
     const LATER_VERSIONS: i16 = 1;
 
     fn decode_later(version: i16, body: &mut Reader) -> Result<Self, WireError> {
-        body.flexible(version, crate::later::offset_fetch)
+        body.flexible(version, crate::newer_versions::offset_fetch)
     }
 
     fn decode_legacy(_version: i16, body: &mut Reader) -> Result<Self, WireError> {

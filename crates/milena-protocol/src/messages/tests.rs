@@ -13,7 +13,7 @@ fn bytes_of(frame: &ResponseFrame) -> Vec<u8> {
 }
 
 #[test]
-fn records_in_pieces_are_read_as_one_and_large_ones_are_not_copied() {
+fn record_pieces_round_trip_without_copying_large_buffers() {
     let large = Bytes::from(vec![7; 10_000]);
     let pieces = vec![Records::Memory(Bytes::from_static(b"few")), Records::Memory(large.clone())];
     let partitions = vec![PartitionData { records: RecordPieces(pieces), ..Default::default() }];
@@ -33,7 +33,7 @@ fn records_in_pieces_are_read_as_one_and_large_ones_are_not_copied() {
 }
 
 #[test]
-fn a_text_that_no_java_client_reads_is_neither_written_nor_read() {
+fn strings_over_32767_bytes_are_rejected() {
     let with = |length: usize| ShareGroupHeartbeatRequest {
         group_id: StrBytes::from_string("g".repeat(length)),
         ..Default::default()
@@ -49,7 +49,7 @@ fn a_text_that_no_java_client_reads_is_neither_written_nor_read() {
 }
 
 #[test]
-fn apis_that_the_crate_does_not_know_have_flexible_headers() {
+fn apis_unknown_to_kafka_protocol_have_flexible_headers() {
     let key = StreamsGroupHeartbeatRequest::KEY;
     assert_eq!((crate::request_header_version(key, 0), crate::response_header_version(key, 0)), (2, 1));
 }

@@ -5,8 +5,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::codec::EncodeError;
+use crate::encoding::Encoding;
 use crate::fetch_response::Records;
-use crate::form::Form;
 use crate::gather::{FramePiece, FrameWriter, ResponseFrame};
 use crate::head;
 use crate::legacy::WireError;
@@ -27,7 +27,7 @@ pub(crate) struct Input {
 pub(crate) struct Output {
     frame: FrameWriter,
     pub version: i16,
-    form: Form,
+    encoding: Encoding,
     /// The first encoding error.
     error: Option<EncodeError>,
 }
@@ -114,7 +114,12 @@ impl Input {
 
 impl Output {
     pub fn new(version: i16, is_flexible: bool) -> Self {
-        Self { frame: FrameWriter::default(), version, form: Form { flexible: is_flexible }, error: None }
+        Self {
+            frame: FrameWriter::default(),
+            version,
+            encoding: Encoding { flexible: is_flexible },
+            error: None,
+        }
     }
 
     /// Returns the encoded length of a value in a flexible version, or 0 if it cannot be encoded.
@@ -140,12 +145,12 @@ impl Output {
 
     #[inline(never)]
     fn length(&mut self, length: usize) {
-        self.form.array(self.frame.tail(), length);
+        self.encoding.array(self.frame.tail(), length);
     }
 
     #[inline(never)]
     pub fn no_tagged_fields(&mut self) {
-        self.form.no_tags(self.frame.tail());
+        self.encoding.no_tags(self.frame.tail());
     }
 
     pub fn value(&mut self, value: &impl Wire) {
@@ -243,7 +248,7 @@ impl Wire for StrBytes {
 
     #[inline(never)]
     fn write(&self, output: &mut Output) {
-        if let Err(error) = output.form.string(output.frame.tail(), self.as_bytes()) {
+        if let Err(error) = output.encoding.string(output.frame.tail(), self.as_bytes()) {
             output.error.get_or_insert(error);
         }
     }
@@ -299,7 +304,7 @@ impl<T: Wire> Wire for Option<T> {
         match self {
             None => output.put(match T::KIND {
                 WireType::Structure(_) => &[0xff],
-                _ if output.form.flexible => &[0],
+                _ if output.encoding.flexible => &[0],
                 WireType::Text => &[0xff; 2],
                 _ => &[0xff; 4],
             }),

@@ -33,7 +33,7 @@ fn as_read(reference: &Reference) -> Vec<Topic> {
 }
 
 #[test]
-fn every_version_is_read_as_the_schema_says() {
+fn every_version_matches_the_schema_decoder() {
     for version in 0..=TOPIC_IDS {
         run(500, &entropy(), |entropy| {
             let body = any_body(ApiKey::Produce, version, &entropy);
@@ -49,7 +49,7 @@ fn every_version_is_read_as_the_schema_says() {
 }
 
 #[test]
-fn nothing_is_read_of_what_is_cut_short() {
+fn truncated_or_unsupported_request_is_rejected() {
     let whole = any_body(ApiKey::Produce, 9, &[1; 40]);
     assert!(ProduceRequest::read(9, whole.clone()).is_ok());
     for length in 0..whole.len() {

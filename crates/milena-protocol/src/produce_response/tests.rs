@@ -22,9 +22,9 @@ fn partition(
     version: i16,
     index: i32,
     refused: &[(i32, String)],
-) -> (PartitionAnswer<'_>, PartitionProduceResponse) {
+) -> (ProducePartitionResult<'_>, PartitionProduceResponse) {
     let (messages, leaders) = (version >= MESSAGES, version >= LEADERS);
-    let ours = PartitionAnswer {
+    let ours = ProducePartitionResult {
         index,
         error_code: 87,
         base_offset: 1 << 40,
@@ -77,7 +77,7 @@ fn theirs(version: i16, topics: Vec<TopicProduceResponse>, endpoints: &[LeaderEn
 }
 
 #[test]
-fn every_version_is_what_the_schema_says() {
+fn every_version_matches_the_schema_encoder() {
     let refused = [(2, "no key".to_owned()), (300, "too old".to_owned())];
     let endpoints = [None, Some("zone-a".to_owned())].map(|rack| LeaderEndpoint {
         node_id: 3,
@@ -89,7 +89,7 @@ fn every_version_is_what_the_schema_says() {
     let mut ours = vec![1; 100];
     for version in 0..=TOPIC_IDS {
         for counts in [&[][..], &[0], &[1], &[3, 0, 2]] {
-            let mut answer = ProduceAnswer::begin(&mut ours, version, 5, counts.len());
+            let mut answer = ProduceResponseWriter::begin(&mut ours, version, 5, counts.len());
             let mut topics = Vec::new();
             for count in counts {
                 answer.topic(b"orders", ID, *count).unwrap();

@@ -152,7 +152,7 @@ fn costs_no_more_than_allowed<R: ApiRequest>(version: i16, body: &[u8]) {
 }
 
 #[test]
-fn mutated_requests_cost_little() {
+fn mutated_requests_allocate_little() {
     for_each_api(&Mutations);
 }
 
@@ -169,7 +169,7 @@ impl Visit for Noise {
 }
 
 #[test]
-fn noise_costs_little() {
+fn random_bytes_allocate_little() {
     for_each_api(&Noise);
 }
 
@@ -185,7 +185,7 @@ fn problem(api_key: ApiKey, version: i16, body: &[u8]) -> String {
 }
 
 #[test]
-fn a_refusal_names_the_field_and_what_is_wrong() {
+fn errors_name_the_field_and_the_reason() {
     let offset_delete = |count, rest| problem(ApiKey::OffsetDelete, 0, &offset_delete(count, rest));
     assert_eq!(
         offset_delete(0x7fff_ffff, b"\0\0\0\x01"),
@@ -214,7 +214,7 @@ fn the_number_of_elements_is_limited_over_all_arrays() {
     };
     // The topic counts as one element.
     assert_eq!(with(MAX_ELEMENTS - 1), Ok(()));
-    assert_eq!(with(MAX_ELEMENTS), Err(Problem::TooManyElements.at("partitions")));
+    assert_eq!(with(MAX_ELEMENTS), Err(ShapeErrorKind::TooManyElements.at("partitions")));
 }
 
 #[test]
@@ -227,6 +227,6 @@ fn a_known_tagged_field_fills_its_size() {
         check(ApiKey::Fetch as i16, 12, &body).unwrap()
     };
     assert_eq!(fetch(b"\x03ab"), Ok(()));
-    assert_eq!(fetch(b"\x03abc"), Err(Problem::LeftOver(1).at("clusterId")));
-    assert_eq!(fetch(b"\x04ab"), Err(Problem::Short { wanted: 3, left: 2 }.at("clusterId")));
+    assert_eq!(fetch(b"\x03abc"), Err(ShapeErrorKind::LeftOver(1).at("clusterId")));
+    assert_eq!(fetch(b"\x04ab"), Err(ShapeErrorKind::Short { wanted: 3, left: 2 }.at("clusterId")));
 }

@@ -3,7 +3,7 @@
 use milena_records::varint::{self, VarintError};
 
 use super::notation::{Field, Shape, WireType};
-use super::{MAX_ELEMENTS, Problem, ShapeError};
+use super::{MAX_ELEMENTS, ShapeError, ShapeErrorKind};
 
 /// Estimated bytes per array element: the decoded element, its entry in the response, and that entry encoded.
 const ELEMENT_BYTES: usize = 512;
@@ -58,7 +58,7 @@ impl<'a> Walk<'a> {
         match self.value(&field.kind, field.name)? {
             Some(()) => Ok(()),
             None if nullable => Ok(()),
-            None => Err(Problem::Null.at(field.name)),
+            None => Err(ShapeErrorKind::Null.at(field.name)),
         }
     }
 
@@ -92,7 +92,7 @@ impl<'a> Walk<'a> {
         let enclosing_text = self.enclosing_text;
         for _ in 0..count {
             if self.value(element, name)?.is_none() {
-                return Err(Problem::Null.at(name));
+                return Err(ShapeErrorKind::Null.at(name));
             }
             self.enclosing_text = enclosing_text;
         }
@@ -113,9 +113,9 @@ impl<'a> Walk<'a> {
         let Some(count) = length else { return Ok(None) };
         // Every element takes at least 1 byte.
         if count > self.rest.len() {
-            return Err(self.does_not_fit(count).at(name));
+            return Err(self.too_short(count).at(name));
         }
-        self.spend(count, name)?;
+        self.count_elements(count, name)?;
         Ok(Some(count))
     }
 
@@ -124,7 +124,7 @@ impl<'a> Walk<'a> {
     fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
         const NAME: &str = "tagged fields";
         let count = self.varint(NAME)?;
-        self.spend(count, NAME)?;
+        self.count_elements(count, NAME)?;
         for _ in 0..count {
             let tag = self.varint(NAME)?;
             let size = self.varint(NAME)?;
@@ -137,7 +137,7 @@ impl<'a> Walk<'a> {
                 self.field(field)?;
                 let left = std::mem::replace(&mut self.rest, outer).len();
                 if left > 0 {
-                    return Err(Problem::LeftOver(left).at(field.name));
+                    return Err(ShapeErrorKind::LeftOver(left).at(field.name));
                 }
             }
         }
@@ -148,7 +148,7 @@ impl<'a> Walk<'a> {
         match self.take_bytes(1, field.name)? {
             [0xff] => Ok(true),
             [1] => Ok(false),
-            _ => Err(Problem::Presence.at(field.name)),
+            _ => Err(ShapeErrorKind::Presence.at(field.name)),
         }
     }
 
@@ -170,22 +170,21 @@ impl<'a> Walk<'a> {
     /// Reads an unsigned 32-bit varint.
     fn varint(&mut self, name: &'static str) -> Result<usize, ShapeError> {
         match varint::read_u32_strict(&mut self.rest) {
-            Ok(value) => usize::try_from(value).map_err(|_| Problem::Varint.at(name)),
-            Err(VarintError::Truncated) => Err(Problem::Short { wanted: 1, left: 0 }.at(name)),
-            Err(VarintError::Overlong) => Err(Problem::Varint.at(name)),
+            Ok(value) => usize::try_from(value).map_err(|_| ShapeErrorKind::Varint.at(name)),
+            Err(VarintError::Truncated) => Err(ShapeErrorKind::Short { wanted: 1, left: 0 }.at(name)),
+            Err(VarintError::Overlong) => Err(ShapeErrorKind::Varint.at(name)),
         }
     }
 
     fn bytes<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], ShapeError> {
-        let (first, rest) =
-            self.rest.split_first_chunk::<N>().ok_or_else(|| self.does_not_fit(N).at(name))?;
+        let (first, rest) = self.rest.split_first_chunk::<N>().ok_or_else(|| self.too_short(N).at(name))?;
         self.rest = rest;
         Ok(*first)
     }
 
     fn take_bytes(&mut self, length: usize, name: &'static str) -> Result<&'a [u8], ShapeError> {
         let (first, rest) =
-            self.rest.split_at_checked(length).ok_or_else(|| self.does_not_fit(length).at(name))?;
+            self.rest.split_at_checked(length).ok_or_else(|| self.too_short(length).at(name))?;
         self.rest = rest;
         Ok(first)
     }
@@ -194,22 +193,22 @@ impl<'a> Walk<'a> {
         self.take_bytes(length, name).map(|_| ())
     }
 
-    fn spend(&mut self, count: usize, name: &'static str) -> Result<(), ShapeError> {
+    fn count_elements(&mut self, count: usize, name: &'static str) -> Result<(), ShapeError> {
         self.elements_left =
-            self.elements_left.checked_sub(count).ok_or_else(|| Problem::TooManyElements.at(name))?;
+            self.elements_left.checked_sub(count).ok_or_else(|| ShapeErrorKind::TooManyElements.at(name))?;
         let per_element = ELEMENT_BYTES.saturating_add(self.enclosing_text);
         self.memory = self.memory.saturating_add(count.saturating_mul(per_element));
         Ok(())
     }
 
-    fn does_not_fit(&self, wanted: usize) -> Problem {
-        Problem::Short { wanted, left: self.rest.len() }
+    fn too_short(&self, wanted: usize) -> ShapeErrorKind {
+        ShapeErrorKind::Short { wanted, left: self.rest.len() }
     }
 }
 
 fn signed_length(length: i32, name: &'static str) -> Result<Length, ShapeError> {
     match length {
         -1 => Ok(None),
-        _ => usize::try_from(length).map(Some).map_err(|_| Problem::Negative(length).at(name)),
+        _ => usize::try_from(length).map(Some).map_err(|_| ShapeErrorKind::Negative(length).at(name)),
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use flate2::write::GzEncoder;
 use flate2::{Compression, Crc, Decompress, FlushDecompress, Status};
 
-use super::pieces::ended;
+use super::stream::truncated;
 
 const MAGIC: [u8; 2] = [0x1f, 0x8b];
 const DEFLATE: u8 = 8;
@@ -56,7 +56,7 @@ impl Members {
             *input = input.get(read..).unwrap_or_default();
             checksum.update(out.get(..written).unwrap_or_default());
             if status == Status::StreamEnd {
-                let (trailer, rest) = input.split_first_chunk::<8>().ok_or_else(ended)?;
+                let (trailer, rest) = input.split_first_chunk::<8>().ok_or_else(truncated)?;
                 *input = rest;
                 if u64::from_le_bytes(*trailer)
                     != u64::from(checksum.amount()) << 32 | u64::from(checksum.sum())
@@ -65,7 +65,7 @@ impl Members {
                 }
                 self.checksum = None;
             } else if (read, written) == (0, 0) {
-                return Err(ended());
+                return Err(truncated());
             }
             if written > 0 {
                 return Ok(written);

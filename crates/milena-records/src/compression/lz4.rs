@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
-use super::pieces::{ended, room};
+use super::stream::{ensure_len, truncated};
 
 /// The variant of the LZ4 frame header checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,8 +109,8 @@ impl Frame {
     /// Reads the frame's header.
     pub(super) fn begin(input: &mut &[u8], header: Lz4Header) -> io::Result<Self> {
         let at = checksum_at(input);
-        let (descriptor, blocks) = input.split_at_checked(at + 1).ok_or_else(ended)?;
-        let &[m0, m1, m2, m3, flags, block_size, ..] = descriptor else { return Err(ended()) };
+        let (descriptor, blocks) = input.split_at_checked(at + 1).ok_or_else(truncated)?;
+        let &[m0, m1, m2, m3, flags, block_size, ..] = descriptor else { return Err(truncated()) };
         let block_len = match block_size {
             0x40 => 64 << 10,
             0x50 => 256 << 10,
@@ -132,22 +132,22 @@ impl Frame {
     /// Decompresses the next block into `piece` and returns its size, or 0 at the end of the frame.
     pub(super) fn read(&mut self, input: &mut &[u8], piece: &mut Vec<u8>) -> io::Result<usize> {
         loop {
-            let (size, rest) = input.split_first_chunk().ok_or_else(ended)?;
+            let (size, rest) = input.split_first_chunk().ok_or_else(truncated)?;
             let size = u32::from_le_bytes(*size);
             let len = usize::try_from(size & !PLAIN_BLOCK).map_err(io::Error::other)?;
             if len == 0 {
                 return Ok(0);
             }
-            let (block, mut rest) = rest.split_at_checked(len).ok_or_else(ended)?;
+            let (block, mut rest) = rest.split_at_checked(len).ok_or_else(truncated)?;
             if self.has_block_checksums {
-                let (stored, after) = rest.split_first_chunk().ok_or_else(ended)?;
+                let (stored, after) = rest.split_first_chunk().ok_or_else(truncated)?;
                 if XxHash32::oneshot(0, block) != u32::from_le_bytes(*stored) {
                     return Err(io::Error::other("block checksum mismatch"));
                 }
                 rest = after;
             }
             *input = rest;
-            let out = room(piece, self.block_len);
+            let out = ensure_len(piece, self.block_len);
             let len = if size & PLAIN_BLOCK == 0 { self.decompress(block, out)? } else { copy(block, out)? };
             if let Some(window) = &mut self.window {
                 window.extend_from_slice(out.get(..len).unwrap_or_default());

@@ -7,7 +7,7 @@
 
 use std::io;
 
-use super::pieces::{Stop, ended, room};
+use super::stream::{StreamError, ensure_len, truncated};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_LEN: usize = 16;
@@ -16,7 +16,7 @@ const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 /// Uncompressed size of a block in bytes, as in snappy-java.
 const BLOCK_LEN: usize = 32 * 1024;
 /// Upper bound of the compression ratio: at best, 3 bytes encode a copy of 64 bytes.
-const MOST_GROWTH: usize = 22;
+const MAX_COMPRESSION_RATIO: usize = 22;
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     out.extend_from_slice(&MAGIC);
@@ -49,20 +49,20 @@ impl Blocks {
         input: &mut &[u8],
         piece: &mut Vec<u8>,
         most: usize,
-        claim: impl Fn(usize) -> Result<(), Stop>,
-    ) -> Result<usize, Stop> {
+        claim: impl Fn(usize) -> Result<(), StreamError>,
+    ) -> Result<usize, StreamError> {
         while !input.is_empty() {
             let block = if self.is_framed { next_block(input)? } else { std::mem::take(input) };
             let len = snap::raw::decompress_len(block).map_err(io::Error::from)?;
             if len > most {
-                return Err(Stop::TooLarge);
+                return Err(StreamError::TooLarge);
             }
-            if len > block.len().saturating_mul(MOST_GROWTH) {
+            if len > block.len().saturating_mul(MAX_COMPRESSION_RATIO) {
                 return Err(io::Error::other("block declares an impossible decompressed size").into());
             }
             if len > 0 {
                 claim(len)?;
-                let read = snap::raw::Decoder::new().decompress(block, room(piece, len));
+                let read = snap::raw::Decoder::new().decompress(block, ensure_len(piece, len));
                 return Ok(read.map_err(io::Error::from)?);
             }
         }
@@ -73,14 +73,14 @@ impl Blocks {
 /// Splits the next block off framed data, skipping any stream headers before it.
 fn next_block<'a>(input: &mut &'a [u8]) -> io::Result<&'a [u8]> {
     while input.starts_with(&MAGIC) {
-        *input = input.get(HEADER_LEN..).ok_or_else(ended)?;
+        *input = input.get(HEADER_LEN..).ok_or_else(truncated)?;
     }
     if input.is_empty() {
         return Ok(input);
     }
-    let (len, rest) = input.split_first_chunk().ok_or_else(ended)?;
-    let len = usize::try_from(i32::from_be_bytes(*len)).map_err(|_| ended())?;
-    let (block, rest) = rest.split_at_checked(len).ok_or_else(ended)?;
+    let (len, rest) = input.split_first_chunk().ok_or_else(truncated)?;
+    let len = usize::try_from(i32::from_be_bytes(*len)).map_err(|_| truncated())?;
+    let (block, rest) = rest.split_at_checked(len).ok_or_else(truncated)?;
     *input = rest;
     Ok(block)
 }

@@ -74,7 +74,7 @@ fn text() -> Vec<u8> {
 }
 
 #[test]
-fn levels_count() {
+fn level_affects_compressed_size() {
     let input = text();
     let size = |compression, level| {
         let mut out = Vec::new();
@@ -94,7 +94,7 @@ fn levels_count() {
 }
 
 #[test]
-fn every_level_of_kafka_is_taken() {
+fn every_kafka_level_is_accepted() {
     let levels = [(Compression::Gzip, 1..=9), (Compression::Lz4, 1..=17), (Compression::Zstd, -7..=22)];
     for (compression, levels) in levels {
         for (level, input) in levels.flat_map(|level| [(level, &b"some text"[..]), (level, b"")]) {
@@ -110,7 +110,7 @@ fn every_level_of_kafka_is_taken() {
 
 proptest! {
     #[test]
-    fn what_is_compressed_is_read_back(
+    fn compression_round_trips(
         unit in prop::collection::vec(any::<u8>(), 0..300),
         times in 0_usize..600,
     ) {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, get_error_name};
 
-use super::pieces::ended;
+use super::stream::truncated;
 
 pub(super) fn compress(input: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
     let mut encoder = zstd::Encoder::new(out, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))?;
@@ -16,7 +16,7 @@ pub(super) fn compress(input: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> i
 /// The state of decoding a sequence of frames.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
-    is_within: bool,
+    is_mid_frame: bool,
 }
 
 impl Frames {
@@ -27,19 +27,19 @@ impl Frames {
         input: &mut &[u8],
         out: &mut [u8],
     ) -> io::Result<usize> {
-        while self.is_within || !input.is_empty() {
+        while self.is_mid_frame || !input.is_empty() {
             let mut source = InBuffer::around(input);
             let mut target = OutBuffer::around(&mut *out);
             let left = context.decompress_stream(&mut target, &mut source);
             let left = left.map_err(|code| io::Error::other(get_error_name(code)))?;
             let (read, written) = (source.pos(), target.pos());
             *input = input.get(read..).unwrap_or_default();
-            self.is_within = left > 0;
+            self.is_mid_frame = left > 0;
             if written > 0 {
                 return Ok(written);
             }
             if read == 0 {
-                return Err(ended());
+                return Err(truncated());
             }
         }
         Ok(0)

@@ -4,13 +4,13 @@
 //! Each message counts as one batch with an unknown leader epoch and no producer ID.
 
 use crate::attributes::{COMPRESSION_MASK, TIMESTAMP_TYPE_BIT};
-use crate::compression::{self, Pieces};
+use crate::compression::{self, Decompressor};
 use crate::header::{
     MAGIC_V2, MAX_LENGTH, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
     NO_TIMESTAMP,
 };
-use crate::heads::Input;
 use crate::reader::Reader;
+use crate::scan::Input;
 use crate::{
     Attributes, Batch, BatchBuilder, BatchHeader, Compression, Fault, RecordsError, TimestampType, entry_len,
     magic_of,
@@ -173,7 +173,7 @@ impl<'a> Wrapper<'a> {
 
     /// Returns the absolute offset of the first inner message, without keeping the decompressed data.
     fn first_offset(&self) -> Result<i64, RecordsError> {
-        let pieces = Pieces::new(self.codec, self.set, MAX_LENGTH, self.format.lz4_header())?;
+        let pieces = Decompressor::new(self.codec, self.set, MAX_LENGTH, self.format.lz4_header())?;
         let mut set = Input::new(pieces);
         let first = set.skip_message()?;
         let mut last = first;

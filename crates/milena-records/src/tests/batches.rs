@@ -37,7 +37,7 @@ fn a_torn_tail_is_incomplete_wherever_it_is_cut() {
 }
 
 #[test]
-fn rubbish_after_a_batch_is_corrupt_and_not_incomplete() {
+fn garbage_after_a_batch_is_corrupt_and_not_incomplete() {
     let whole = batch_at(0, Compression::None);
     let bytes = [&whole[..], &[0; 100]].concat();
     let mut batches = Batches::new(&bytes);
@@ -48,7 +48,7 @@ fn rubbish_after_a_batch_is_corrupt_and_not_incomplete() {
 }
 
 #[test]
-fn every_flipped_bit_behind_the_head_is_found() {
+fn crc_detects_every_bit_flip_after_the_magic() {
     let bytes = produced(Compression::None);
     Batch::parse(&bytes).unwrap().verify_crc().unwrap();
     for at in CRC_AT..bytes.len() {

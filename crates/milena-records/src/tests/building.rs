@@ -54,7 +54,7 @@ proptest! {
 }
 
 #[test]
-fn offsets_must_rise_and_stay_near() {
+fn offsets_must_increase_and_fit_the_delta() {
     let mut batch = BatchBuilder::new(10);
     let mut append = |offset| batch.append_at(offset, 0, None, None, &[]);
     assert_eq!(append(9), Err(RecordsError::OffsetOrder { offset: 9, base_offset: 10 }));
@@ -91,7 +91,7 @@ fn append_time_is_the_time_of_all_records() {
 }
 
 #[test]
-fn another_codec_keeps_everything_else() {
+fn recompression_preserves_records_and_producer_fields() {
     for from in Compression::ALL {
         let bytes = produced(from);
         let batch = Batch::parse(&bytes).unwrap();
@@ -109,7 +109,7 @@ fn another_codec_keeps_everything_else() {
 }
 
 #[test]
-fn the_rest_of_a_batch_keeps_its_place_and_its_times() {
+fn compacted_batch_keeps_offsets_and_timestamps() {
     for stamped in [false, true] {
         let mut builder = BatchBuilder::new(7)
             .producer(3, 1, 40)
@@ -125,7 +125,7 @@ fn the_rest_of_a_batch_keeps_its_place_and_its_times() {
         let whole = builder.build().unwrap();
         let header = BatchHeader::parse(&whole).unwrap();
 
-        let mut rest = BatchBuilder::rest_of(&header).unwrap().delete_horizon(50_000);
+        let mut rest = BatchBuilder::from_original(&header).unwrap().delete_horizon(50_000);
         rest.append_at(8, 1_001, Some(b"k"), None, &[]).unwrap();
         let rest = rest.build().unwrap();
         let batch = Batch::parse(&rest).unwrap();
@@ -141,7 +141,7 @@ fn the_rest_of_a_batch_keeps_its_place_and_its_times() {
         assert_eq!((record.offset, record.timestamp), (8, if stamped { 9_000 } else { 1_001 }));
 
         // A builder without records fails, and the emptied header preserves the producer state.
-        let again = BatchBuilder::rest_of(&batch.header).unwrap();
+        let again = BatchBuilder::from_original(&batch.header).unwrap();
         assert_eq!(again.clone().build(), Err(RecordsError::Empty));
         let emptied = batch.header.emptied();
         let bytes = emptied.to_bytes();

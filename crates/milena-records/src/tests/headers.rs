@@ -51,7 +51,7 @@ proptest! {
 }
 
 #[test]
-fn the_last_sequence_after_the_greatest_is_zero() {
+fn last_sequence_wraps_to_zero() {
     let mut header = BatchHeader::parse(&produced(Compression::None)).unwrap();
     header.base_sequence = i32::MAX - 1;
     assert_eq!(header.last_sequence(), 0);
@@ -70,7 +70,7 @@ fn a_header_cut_short_is_incomplete() {
 }
 
 #[test]
-fn magics_and_lengths_that_no_batch_has() {
+fn invalid_magic_or_length_is_rejected() {
     for (magic, expected) in [
         (0, RecordsError::UnexpectedMagic { magic: 0 }),
         (1, RecordsError::UnexpectedMagic { magic: 1 }),
@@ -107,7 +107,7 @@ fn entries_of_every_magic_have_a_length() {
 }
 
 #[test]
-fn placing_a_batch_changes_its_head_alone() {
+fn assigning_offset_and_epoch_keeps_the_crc_valid() {
     let bytes = produced(Compression::Lz4);
     let batch = Batch::parse(&bytes).unwrap();
     let stored = [&head_with(&batch.header, 1_000_000, 42)[..], &bytes[HEAD_LEN..]].concat();
@@ -121,7 +121,7 @@ fn placing_a_batch_changes_its_head_alone() {
 }
 
 #[test]
-fn append_time_takes_the_place_of_every_timestamp() {
+fn log_append_time_overrides_every_timestamp() {
     for codec in Compression::ALL {
         let bytes = batch_at(5, codec);
         let header = restamped_header(&bytes, TimestampType::LogAppendTime, 77_000).unwrap();

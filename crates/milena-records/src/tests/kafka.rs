@@ -83,7 +83,7 @@ fn kafkas_batches_are_read() {
 }
 
 #[test]
-fn what_is_built_is_what_kafka_writes_byte_for_byte() {
+fn builder_output_is_identical_to_kafkas() {
     let vector = vectors("magic2").into_iter().find(|vector| vector.name == "magic2-none").unwrap();
     let mut batch = BatchBuilder::new(100).producer(7, 3, i32::MAX - 1).transactional().leader_epoch(5);
     for record in expected(times(false), true) {
@@ -174,7 +174,7 @@ fn a_flipped_bit_of_a_message_is_found() {
 }
 
 #[test]
-fn offsets_that_compaction_left_out_of_a_wrapper_stay_out() {
+fn offset_gaps_in_a_wrapper_are_preserved() {
     for format in [MessageFormat::V0, MessageFormat::V1] {
         let mut batch = BatchBuilder::new(40).compression(Compression::Gzip);
         for offset in [43, 44, 49] {

@@ -100,7 +100,7 @@ fn several_wrappers_beside_plain_messages_become_one_batch() {
 }
 
 #[test]
-fn sets_that_are_refused() {
+fn invalid_message_sets_are_rejected() {
     let [v0, v1] = FORMATS;
     let inner = bytes_of(&[plain(v1, b"x")]);
     let malformed = |fault| RecordsError::Malformed { index: 0, fault };
@@ -222,7 +222,7 @@ fn zstd_ends_a_set_and_is_an_error_at_its_beginning() {
 }
 
 #[test]
-fn down_conversion_shares_one_limit_and_goes_as_far_as_it_reaches() {
+fn down_conversion_stops_at_the_shared_decompression_limit() {
     let one = batch_at(0, Compression::Gzip);
     let decompressed = Batch::parse(&one).unwrap().records(LIMIT).unwrap().encoded().len();
     let log = [&one[..], &batch_at(3, Compression::Gzip)].concat();
@@ -232,7 +232,7 @@ fn down_conversion_shares_one_limit_and_goes_as_far_as_it_reaches() {
 }
 
 #[test]
-fn what_was_converted_down_is_converted_up_again() {
+fn down_and_up_conversion_round_trip() {
     for format in FORMATS {
         for codec in CODECS.into_iter().chain([Compression::None]) {
             let batch = produced(codec);

@@ -19,7 +19,7 @@ fn refused(bytes: &[u8], rules: &ProduceRules, expected: RecordsError, answered:
 }
 
 #[test]
-fn good_batches_of_every_codec_are_taken_as_they_are() {
+fn valid_batches_of_every_codec_are_accepted_unchanged() {
     for codec in Compression::ALL {
         let bytes = produced(codec);
         let batch = validate_produce(&bytes, &rules()).unwrap();
@@ -145,7 +145,7 @@ fn record_faults() {
 }
 
 #[test]
-fn records_that_are_numbered_otherwise_are_numbered_anew() {
+fn non_consecutive_offsets_are_renumbered() {
     let two = |header: BatchHeader| BatchHeader { record_count: 2, last_offset_delta: 1, ..header };
     for codec in Compression::ALL {
         let header = two(BatchHeader::parse(&produced(codec)).unwrap());
@@ -163,7 +163,7 @@ fn records_that_are_numbered_otherwise_are_numbered_anew() {
 }
 
 #[test]
-fn data_that_no_client_of_kafka_can_read() {
+fn unreadable_compressed_data_is_rejected() {
     for codec in Compression::ALL.into_iter().filter(|codec| *codec != Compression::None) {
         let header = BatchHeader::parse(&produced(codec)).unwrap();
         let error = validate_produce(&with_records(header, b"no codec writes this"), &rules()).unwrap_err();
@@ -184,7 +184,7 @@ fn records_in(batch: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn records_that_are_not_what_the_header_counts() {
+fn record_count_mismatch_is_rejected() {
     let bytes = produced(Compression::None);
     let four = with_header(&bytes, |header| (header.record_count, header.last_offset_delta) = (4, 3));
     let missing = RecordsError::Malformed { index: 3, fault: Fault::Overrun };
@@ -201,7 +201,7 @@ fn only(index: i32, fault: RecordFault) -> RecordsError {
 }
 
 #[test]
-fn every_record_at_fault_counts_and_the_first_are_named() {
+fn all_record_errors_are_counted_and_the_first_100_listed() {
     let mut batch = BatchBuilder::new(0);
     (0..200).for_each(|_| batch.append(NOW, None, Some(b"a"), &[]).unwrap());
     let compacted = ProduceRules { require_keys: true, ..rules() };
@@ -232,7 +232,7 @@ fn a_compressed_record_is_limited_by_its_own_size() {
 }
 
 #[test]
-fn compacted_topics_need_keys_of_every_codec() {
+fn compacted_topics_require_keys_with_every_codec() {
     let compacted = ProduceRules { require_keys: true, ..rules() };
     for codec in Compression::ALL {
         assert!(validate_produce(&produced(codec), &compacted).is_ok());
@@ -285,7 +285,7 @@ fn records_without_a_timestamp_are_never_out_of_range() {
 }
 
 #[test]
-fn the_stored_timestamps_may_have_to_differ() {
+fn wrong_max_timestamp_or_log_append_time_needs_restamp() {
     for codec in Compression::ALL {
         // The values that Sarama and KafkaJS write, and one that no client writes.
         for said in [-1, 1001, NOW * 1_000_000] {

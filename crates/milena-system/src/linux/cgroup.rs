@@ -6,7 +6,7 @@ use std::{fs::read_to_string, path::Path};
 const MOUNT: &str = "/sys/fs/cgroup";
 
 /// Returns the lowest memory limit of this process's cgroup and its ancestors, in bytes.
-pub(super) fn group_limit() -> Option<usize> {
+pub(super) fn cgroup_limit() -> Option<usize> {
     lowest_limit(Path::new(MOUNT), &read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_on_the_way_up_counts() {
+    fn lowest_ancestor_limit_applies() {
         let version_1 = "5:cpu:/other\n4:memory:/pods/broker\n0::/\n";
         for (groups, files, expected) in [
             ("0::/\n", &[("memory.max", "100\n")][..], Some(100)),

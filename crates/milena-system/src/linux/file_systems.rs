@@ -7,7 +7,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::each_file::sync_below;
+use crate::sync_dir::sync_recursively;
 
 /// File system magic numbers, as reported by `statfs`.
 const EXT4: u32 = 0xef53;
@@ -18,14 +18,14 @@ const TMPFS: u32 = 0x0102_1994;
 const OVERLAY: u32 = 0x794c_7630;
 const ZFS: u32 = 0x2fc1_2fc1;
 
-fn kind_of(dir: &File) -> Option<u32> {
+fn file_system_type(dir: &File) -> Option<u32> {
     u32::try_from(i128::from(fstatfs(dir).ok()?.f_type) & 0xffff_ffff).ok()
 }
 
 /// Returns whether `syncfs` is known to reach the disk. FUSE and 9p report success without contacting their
 /// server.
-fn syncs_as_a_whole(dir: &File) -> bool {
-    matches!(kind_of(dir), Some(EXT4 | XFS | BTRFS | F2FS | TMPFS | OVERLAY))
+fn supports_syncfs(dir: &File) -> bool {
+    matches!(file_system_type(dir), Some(EXT4 | XFS | BTRFS | F2FS | TMPFS | OVERLAY))
 }
 
 /// Syncs everything under the open directory `dir`, whose path is `path`. Uses `syncfs` if the file system
@@ -34,13 +34,13 @@ fn syncs_as_a_whole(dir: &File) -> bool {
 /// # Errors
 /// Returns the file system's error. `syncfs` also reports any write that has failed since `dir` was opened.
 pub fn sync_file_system(dir: &File, path: &Path) -> io::Result<()> {
-    if syncs_as_a_whole(dir) { Ok(syncfs(dir)?) } else { sync_below(path) }
+    if supports_syncfs(dir) { Ok(syncfs(dir)?) } else { sync_recursively(path) }
 }
 
 /// Returns whether [`sync_file_system`] uses `syncfs` on this file system and reports failed writes. `syncfs`
 /// reports them only since Linux 5.8.
-pub fn syncs_tell_of_lost_writes(dir: &File) -> bool {
-    syncs_as_a_whole(dir) && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
+pub fn sync_reports_write_errors(dir: &File) -> bool {
+    supports_syncfs(dir) && is_since_5_8(&rustix::system::uname().release().to_string_lossy())
 }
 
 fn is_since_5_8(release: &str) -> bool {
@@ -52,7 +52,7 @@ fn is_since_5_8(release: &str) -> bool {
 /// Returns an ID that distinguishes a Btrfs subvolume or ZFS dataset from its snapshots and clones, whose
 /// files have the same inode numbers. Returns 0 on other file systems.
 pub fn subvolume_id(dir: &File) -> u64 {
-    match kind_of(dir) {
+    match file_system_type(dir) {
         Some(BTRFS | ZFS) => fstatvfs(dir).map_or(0, |stat| stat.f_fsid),
         _ => 0,
     }
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_kernels_are_known_by_their_release() {
+    fn kernel_release_is_compared_with_5_8() {
         for (release, safe) in
             [("6.18.44-fc", true), ("5.8.0", true), ("5.4.0-150-generic", false), ("5", false), ("", false)]
         {
@@ -111,8 +111,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_is_not_known_is_not_synced_as_a_whole() {
-        assert!(!syncs_tell_of_lost_writes(&File::open("/proc").unwrap()));
+    fn unknown_file_system_does_not_use_syncfs() {
+        assert!(!sync_reports_write_errors(&File::open("/proc").unwrap()));
     }
 
     #[test]

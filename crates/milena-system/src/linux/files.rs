@@ -22,7 +22,7 @@ use rustix::{
 };
 
 /// Size of the buffer for directory entries, in bytes. It holds about 20 names.
-const NAMES: usize = 2048;
+const DIR_BUFFER_BYTES: usize = 2048;
 
 /// An entry of the directory that is being listed.
 pub struct DirEntry<'a> {
@@ -68,7 +68,7 @@ impl DirEntry<'_> {
 /// Stops at the first error and returns it.
 pub fn list_dir(path: &Path, mut each: impl FnMut(&DirEntry<'_>) -> io::Result<()>) -> io::Result<()> {
     let dir = open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let mut buffer = [const { MaybeUninit::uninit() }; NAMES];
+    let mut buffer = [const { MaybeUninit::uninit() }; DIR_BUFFER_BYTES];
     let mut entries = RawDir::new(&dir, &mut buffer);
     while let Some(found) = entries.next() {
         each(&DirEntry { dir: &dir, found: found? })?;

@@ -12,15 +12,15 @@ use std::{
 };
 
 /// Size in bytes from which a block is mapped with `MAP_NORESERVE`. Any machine has more memory than this.
-const VAST_BYTES: usize = 256 << 20;
+const HUGE_BYTES: usize = 256 << 20;
 /// The smallest page size in bytes. Every mapping is aligned to it.
 const SMALLEST_PAGE: usize = 4096;
 
 /// The broker's global allocator.
 pub struct Heap;
 
-fn is_vast(size: usize, align: usize) -> bool {
-    size >= VAST_BYTES && align <= SMALLEST_PAGE
+fn is_huge(size: usize, align: usize) -> bool {
+    size >= HUGE_BYTES && align <= SMALLEST_PAGE
 }
 
 // Implementing an allocator requires `unsafe`.
@@ -29,7 +29,7 @@ fn is_vast(size: usize, align: usize) -> bool {
 // freed the way it was allocated. Mappings are page-aligned and zeroed.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if !is_vast(layout.size(), layout.align()) {
+        if !is_huge(layout.size(), layout.align()) {
             // SAFETY: the caller upholds the contract of `alloc`.
             return unsafe { System.alloc(layout) };
         }
@@ -44,7 +44,7 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller upholds the contract of `alloc_zeroed`.
         unsafe {
-            if is_vast(layout.size(), layout.align()) {
+            if is_huge(layout.size(), layout.align()) {
                 self.alloc(layout)
             } else {
                 System.alloc_zeroed(layout)
@@ -55,7 +55,7 @@ unsafe impl GlobalAlloc for Heap {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: `alloc` allocated the block with this layout.
         unsafe {
-            match is_vast(layout.size(), layout.align()) {
+            match is_huge(layout.size(), layout.align()) {
                 true => _ = libc::munmap(block.cast(), layout.size()),
                 false => System.dealloc(block, layout),
             }
@@ -66,7 +66,7 @@ unsafe impl GlobalAlloc for Heap {
         // SAFETY: the caller guarantees that the block has this layout, and that `new_size` forms a valid
         // layout.
         unsafe {
-            if !is_vast(layout.size().max(new_size), layout.align()) {
+            if !is_huge(layout.size().max(new_size), layout.align()) {
                 return System.realloc(block, layout, new_size);
             }
             let new = self.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
@@ -87,7 +87,7 @@ mod tests {
     static HEAP: Heap = Heap;
 
     #[test]
-    fn a_block_keeps_its_bytes_on_the_way_to_a_terabyte_and_back() {
+    fn realloc_to_a_terabyte_and_back_preserves_contents() {
         let mut bytes = b"kept".to_vec();
         bytes.try_reserve_exact(1 << 40).unwrap();
         bytes.push(b'!');

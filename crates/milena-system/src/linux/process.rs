@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::cgroup::group_limit;
+use super::cgroup::cgroup_limit;
 
 /// Number of CPUs per malloc arena.
 #[cfg(target_env = "gnu")]
-const PROCESSORS: usize = 4;
+const CPUS_PER_ARENA: usize = 4;
 
 /// Limits the number of glibc malloc arenas. Call this before starting any other thread.
 ///
@@ -17,11 +17,11 @@ const PROCESSORS: usize = 4;
 /// serve another. With 1 MB buffers under load, that triples memory use.
 // No crate offers a safe wrapper for this call.
 #[allow(unsafe_code)]
-pub fn share_heaps() {
+pub fn limit_malloc_arenas() {
     #[cfg(target_env = "gnu")]
     {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let heaps = i32::try_from(processors / PROCESSORS).unwrap_or(i32::MAX).max(1);
+        let heaps = i32::try_from(processors / CPUS_PER_ARENA).unwrap_or(i32::MAX).max(1);
         // SAFETY: this only sets an allocator parameter, and no other thread is running yet.
         unsafe {
             libc::mallopt(libc::M_ARENA_MAX, heaps);
@@ -37,12 +37,12 @@ pub fn share_heaps() {
 // No crate offers a safe wrapper for this call.
 #[allow(unsafe_code)]
 #[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
-pub fn fit_heaps(limit: usize) {
+pub fn tune_allocator(limit: usize) {
     #[cfg(target_env = "gnu")]
     {
         let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let heaps = (processors / PROCESSORS).min(limit >> 29).max(1);
+        let heaps = (processors / CPUS_PER_ARENA).min(limit >> 29).max(1);
         // A mapped block costs a page fault per page, but does not fragment the heap. With a limit of 1 GiB,
         // typical requests stay below this threshold.
         let mapped_from = (limit / 512).clamp(128 << 10, 32 << 20);
@@ -63,7 +63,7 @@ pub fn available_memory() -> Option<usize> {
 
 /// Returns the container's memory limit in bytes, if it is lower than the machine's total memory.
 pub fn memory_limit() -> Option<usize> {
-    group_limit().filter(|limit| machine_memory().is_none_or(|all| *limit < all))
+    cgroup_limit().filter(|limit| machine_memory().is_none_or(|all| *limit < all))
 }
 
 fn machine_memory() -> Option<usize> {
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_machine_says_how_much_memory_it_has() {
+    fn total_memory_is_read_from_meminfo() {
         assert_eq!(total("MemTotal:       16384 kB\nMemFree: 3 kB\n"), Some(16 << 20));
         assert_eq!(total("MemFree: 3 kB\n"), None);
         assert!(available_memory().unwrap() > 1 << 20);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_lacks_a_processor_does_not_wait() {
+    fn only_a_blocked_thread_is_waiting() {
         let (end, ended) = mpsc::channel::<()>();
         let sleeps = with(move || ended.recv().unwrap_or_default());
         while !sleeps.is_waiting() {

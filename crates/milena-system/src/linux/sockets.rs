@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_is_told_of_the_limits_of_a_connection() {
+    fn socket_options_are_applied() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         set_unsent_limit(&stream, 5000).unwrap();

@@ -162,7 +162,7 @@ mod tests {
     use crate::decode_request;
 
     #[test]
-    fn a_producer_asks_for_two_phases() {
+    fn init_producer_id_v6_decodes_two_phase_commit_fields() {
         let mut body = vec![4, b'o', b'n', b'e', 0, 0, 0, 9];
         body.extend_from_slice(&7_i64.to_be_bytes());
         body.extend_from_slice(&[0, 5, 1, 0]);

@@ -7,9 +7,9 @@ use thiserror::Error;
 use crate::KafkaError;
 
 /// Maximum number of record errors that are listed, to bound the response size. Kafka lists all of them.
-const MOST_NAMED: usize = 100;
+const MAX_LISTED_ERRORS: usize = 100;
 /// Maximum number of record errors in the error message for the whole batch.
-const MOST_SHOWN: usize = 3;
+const MAX_ERRORS_IN_MESSAGE: usize = 3;
 
 /// The reason why a topic rejects a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -53,15 +53,15 @@ pub enum RecordFault {
 pub struct RefusedRecords {
     named: Vec<(i32, RecordFault)>,
     total: usize,
-    bad_time: bool,
+    has_timestamp_error: bool,
 }
 
 impl RefusedRecords {
     /// Records an error for the record at `index` in the batch.
     pub fn add(&mut self, index: i32, fault: RecordFault) {
         self.total += 1;
-        self.bad_time |= matches!(fault, RecordFault::Timestamp { .. });
-        if self.named.len() < MOST_NAMED {
+        self.has_timestamp_error |= matches!(fault, RecordFault::Timestamp { .. });
+        if self.named.len() < MAX_LISTED_ERRORS {
             self.named.push((index, fault));
         }
     }
@@ -75,7 +75,7 @@ impl RefusedRecords {
     /// Returns the error code for the whole batch.
     #[must_use]
     pub const fn kafka_error(&self) -> KafkaError {
-        if self.bad_time { KafkaError::InvalidTimestamp } else { KafkaError::InvalidRecord }
+        if self.has_timestamp_error { KafkaError::InvalidTimestamp } else { KafkaError::InvalidRecord }
     }
 
     /// Returns `Ok` if no record was rejected.
@@ -91,12 +91,15 @@ impl std::error::Error for RefusedRecords {}
 
 impl fmt::Display for RefusedRecords {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.bad_time {
+        if self.has_timestamp_error {
             return out.write_str("One or more records have been rejected due to invalid timestamp");
         }
         let total = self.total;
         write!(out, "One or more records have been rejected due to {total} record errors in total, ")?;
         out.write_str("and only showing the first three errors at most:")?;
-        self.named.iter().take(MOST_SHOWN).try_for_each(|(index, fault)| write!(out, " [{index}: {fault}]"))
+        self.named
+            .iter()
+            .take(MAX_ERRORS_IN_MESSAGE)
+            .try_for_each(|(index, fault)| write!(out, " [{index}: {fault}]"))
     }
 }

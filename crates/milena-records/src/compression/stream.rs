@@ -17,25 +17,25 @@ use crate::{Compression, RecordsError, memory::Claim};
 const PIECE_LEN: usize = 64 * 1024;
 /// Size of the largest buffer or Zstandard context that a thread keeps for reuse, in bytes. Equals LZ4's
 /// largest block size.
-const MOST_KEPT: usize = 4 << 20;
-/// Replaces `MOST_KEPT` in a process with a memory limit, which may have many threads.
-const MOST_KEPT_IF_LIMITED: usize = 256 << 10;
+const MAX_CACHED_BYTES: usize = 4 << 20;
+/// Replaces `MAX_CACHED_BYTES` in a process with a memory limit, which may have many threads.
+const MAX_CACHED_BYTES_IF_LIMITED: usize = 256 << 10;
 /// Base-2 logarithm of the largest accepted Zstandard window. `zstd -22` uses this size.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 thread_local! {
-    static KEPT: Cell<Kept> = Cell::default();
+    static DECODER_CACHE: Cell<DecoderCache> = Cell::default();
 }
 
 /// The buffer and decoders that a thread reuses between batches.
 #[derive(Default)]
-struct Kept {
+struct DecoderCache {
     piece: Vec<u8>,
     inflate: Option<Decompress>,
     zstd: Option<DCtx<'static>>,
 }
 
-impl Kept {
+impl DecoderCache {
     /// Creates the Zstandard context if needed, and resets it for a new stream.
     fn begin_zstd(&mut self) -> Result<(), usize> {
         if self.zstd.is_none() {
@@ -49,7 +49,7 @@ impl Kept {
 
 /// An error from decompressing the next piece.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum StreamError {
     /// The data declares or reaches a size above the limit.
     TooLarge,
     /// The data is not valid for the codec.
@@ -60,7 +60,7 @@ pub(super) enum Stop {
 
 /// Selects which size is checked against the per-batch memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Memory {
+pub(crate) enum MemoryCheck {
     /// No check. Batches in a log must be readable at any size, because a failure would look like corruption.
     Unchecked,
     /// The memory that the decoder holds at one time.
@@ -69,29 +69,29 @@ pub(crate) enum Memory {
     Whole,
 }
 
-impl Memory {
+impl MemoryCheck {
     /// Checks the limit, then waits until the decoder may hold `held` bytes. `total` is the number of bytes
     /// decompressed so far.
-    fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), Stop> {
+    fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), StreamError> {
         let checked = match self {
-            Memory::Unchecked => 0,
-            Memory::Decoder => held,
-            Memory::Whole => total,
+            MemoryCheck::Unchecked => 0,
+            MemoryCheck::Decoder => held,
+            MemoryCheck::Whole => total,
         };
-        claim.check(checked).map_err(Stop::BeyondMemory)?;
+        claim.check(checked).map_err(StreamError::BeyondMemory)?;
         claim.wait_for(held);
         Ok(())
     }
 }
 
-impl From<io::Error> for Stop {
+impl From<io::Error> for StreamError {
     fn from(error: io::Error) -> Self {
         Self::Unreadable(error)
     }
 }
 
 /// Returns the error for truncated compressed data.
-pub(super) fn ended() -> io::Error {
+pub(super) fn truncated() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "compressed data is truncated")
 }
 
@@ -105,7 +105,7 @@ enum Decoder {
 }
 
 /// A streaming decompressor that holds one piece of the output at a time.
-pub(crate) struct Pieces<'a> {
+pub(crate) struct Decompressor<'a> {
     codec: Compression,
     decoder: Decoder,
     /// The input that remains to be decompressed.
@@ -117,25 +117,25 @@ pub(crate) struct Pieces<'a> {
     /// Number of output bytes that remain before the limit.
     left: usize,
     limit: usize,
-    kept: Kept,
-    memory: Memory,
+    cache: DecoderCache,
+    memory: MemoryCheck,
     claim: Claim,
 }
 
-impl<'a> Pieces<'a> {
-    /// Creates a decompressor that produces at most `limit` bytes. Call [`Pieces::advance`] to get the first
+impl<'a> Decompressor<'a> {
+    /// Creates a decompressor that produces at most `limit` bytes. Call [`Decompressor::advance`] to get the first
     /// piece.
     ///
     /// # Errors
-    /// Fails like [`Pieces::advance`].
+    /// Fails like [`Decompressor::advance`].
     pub(crate) fn new(
         codec: Compression,
         input: &'a [u8],
         limit: usize,
         lz4_header: Lz4Header,
     ) -> Result<Self, RecordsError> {
-        let kept = KEPT.try_with(Cell::take).unwrap_or_default();
-        let (memory, claim) = (Memory::Unchecked, Claim::open());
+        let cache = DECODER_CACHE.try_with(Cell::take).unwrap_or_default();
+        let (memory, claim) = (MemoryCheck::Unchecked, Claim::open());
         let mut pieces = Self {
             codec,
             decoder: Decoder::Plain,
@@ -144,21 +144,21 @@ impl<'a> Pieces<'a> {
             len: 0,
             left: limit,
             limit,
-            kept,
+            cache,
             memory,
             claim,
         };
-        pieces.decoder = pieces.begin(lz4_header).map_err(|stop| pieces.refusal(stop))?;
+        pieces.decoder = pieces.begin(lz4_header).map_err(|stop| pieces.to_error(stop))?;
         Ok(pieces)
     }
 
     /// Selects the memory check. It applies only in a process with a memory limit.
-    pub(crate) fn within_memory(mut self, memory: Memory) -> Self {
+    pub(crate) fn within_memory(mut self, memory: MemoryCheck) -> Self {
         self.memory = memory;
         self
     }
 
-    fn begin(&mut self, lz4_header: Lz4Header) -> Result<Decoder, Stop> {
+    fn begin(&mut self, lz4_header: Lz4Header) -> Result<Decoder, StreamError> {
         Ok(match self.codec {
             Compression::None => Decoder::Plain,
             Compression::Gzip => Decoder::Gzip(Members::default()),
@@ -167,20 +167,20 @@ impl<'a> Pieces<'a> {
             Compression::Zstd => {
                 let said = get_frame_content_size(self.input).ok().flatten();
                 if said.is_some_and(|len| usize::try_from(len).is_ok_and(|len| len > self.limit)) {
-                    return Err(Stop::TooLarge);
+                    return Err(StreamError::TooLarge);
                 }
-                self.kept.begin_zstd().map_err(|code| io::Error::other(get_error_name(code)))?;
+                self.cache.begin_zstd().map_err(|code| io::Error::other(get_error_name(code)))?;
                 Decoder::Zstd(Frames::default())
             }
         })
     }
 
-    fn refusal(&self, stop: Stop) -> RecordsError {
+    fn to_error(&self, stop: StreamError) -> RecordsError {
         let codec = self.codec;
         match stop {
-            Stop::TooLarge => RecordsError::DecompressedTooLarge { codec, limit: self.limit },
-            Stop::Unreadable(error) => RecordsError::Decompress { codec, reason: error.to_string() },
-            Stop::BeyondMemory(error) => error,
+            StreamError::TooLarge => RecordsError::DecompressedTooLarge { codec, limit: self.limit },
+            StreamError::Unreadable(error) => RecordsError::Decompress { codec, reason: error.to_string() },
+            StreamError::BeyondMemory(error) => error,
         }
     }
 
@@ -188,7 +188,7 @@ impl<'a> Pieces<'a> {
     pub(crate) fn piece(&self) -> &[u8] {
         match self.decoder {
             Decoder::Plain => self.plain,
-            _ => self.kept.piece.get(..self.len).unwrap_or_default(),
+            _ => self.cache.piece.get(..self.len).unwrap_or_default(),
         }
     }
 
@@ -198,14 +198,14 @@ impl<'a> Pieces<'a> {
     /// Returns [`RecordsError::Decompress`] for invalid data, and [`RecordsError::DecompressedTooLarge`] if
     /// the output exceeds the limit.
     pub(crate) fn advance(&mut self) -> Result<bool, RecordsError> {
-        let len = self.read().map_err(|stop| self.refusal(stop))?;
-        self.left = self.left.checked_sub(len).ok_or_else(|| self.refusal(Stop::TooLarge))?;
+        let len = self.read().map_err(|stop| self.to_error(stop))?;
+        self.left = self.left.checked_sub(len).ok_or_else(|| self.to_error(StreamError::TooLarge))?;
         self.len = len;
         if self.claim.is_limited() && self.codec != Compression::None {
             let total = self.limit - self.left;
             self.memory
                 .claim(&self.claim, self.held_bytes(total), total)
-                .map_err(|stop| self.refusal(stop))?;
+                .map_err(|stop| self.to_error(stop))?;
         }
         Ok(len > 0)
     }
@@ -213,14 +213,14 @@ impl<'a> Pieces<'a> {
     /// Returns the memory that the decoder holds after `total` bytes of output. Zstandard's window uses
     /// memory only as it fills.
     fn held_bytes(&self, total: usize) -> usize {
-        match (&self.decoder, &self.kept.zstd) {
+        match (&self.decoder, &self.cache.zstd) {
             (Decoder::Zstd(_), Some(context)) => context.sizeof().min(total),
             _ => self.len,
         }
     }
 
-    fn read(&mut self) -> Result<usize, Stop> {
-        let Kept { piece, inflate, zstd } = &mut self.kept;
+    fn read(&mut self) -> Result<usize, StreamError> {
+        let DecoderCache { piece, inflate, zstd } = &mut self.cache;
         let input = &mut self.input;
         Ok(match &mut self.decoder {
             Decoder::Plain => {
@@ -229,35 +229,35 @@ impl<'a> Pieces<'a> {
             }
             Decoder::Gzip(members) => {
                 let inflate = inflate.get_or_insert_with(|| Decompress::new(false));
-                members.read(inflate, input, room(piece, PIECE_LEN))?
+                members.read(inflate, input, ensure_len(piece, PIECE_LEN))?
             }
             Decoder::Snappy(blocks) => {
                 blocks.read(input, piece, self.left, |len| self.memory.claim(&self.claim, len, len))?
             }
             Decoder::Lz4(frame) => frame.read(input, piece)?,
             Decoder::Zstd(frames) => match zstd {
-                Some(context) => frames.read(context, input, room(piece, PIECE_LEN))?,
+                Some(context) => frames.read(context, input, ensure_len(piece, PIECE_LEN))?,
                 None => 0,
             },
         })
     }
 }
 
-impl Drop for Pieces<'_> {
+impl Drop for Decompressor<'_> {
     fn drop(&mut self) {
-        let mut kept = std::mem::take(&mut self.kept);
-        let most = if self.claim.is_limited() { MOST_KEPT_IF_LIMITED } else { MOST_KEPT };
-        if kept.piece.len() > most {
-            kept.piece = Vec::new();
+        let mut cache = std::mem::take(&mut self.cache);
+        let most = if self.claim.is_limited() { MAX_CACHED_BYTES_IF_LIMITED } else { MAX_CACHED_BYTES };
+        if cache.piece.len() > most {
+            cache.piece = Vec::new();
         }
-        kept.zstd = kept.zstd.filter(|context| context.sizeof() <= most);
+        cache.zstd = cache.zstd.filter(|context| context.sizeof() <= most);
         // This fails only while the thread is exiting, when there is nothing to reuse.
-        let _ = KEPT.try_with(|place| place.set(kept));
+        let _ = DECODER_CACHE.try_with(|place| place.set(cache));
     }
 }
 
 /// Grows `piece` to at least `len` bytes and returns it. Its contents are unspecified.
-pub(super) fn room(piece: &mut Vec<u8>, len: usize) -> &mut [u8] {
+pub(super) fn ensure_len(piece: &mut Vec<u8>, len: usize) -> &mut [u8] {
     if piece.len() < len {
         // Allocate instead of resizing, because new zeroed pages cost nothing until they are written.
         *piece = vec![0; len];

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Recursively syncs every file and directory under `path`.
-pub fn sync_below(path: &Path) -> io::Result<()> {
+pub fn sync_recursively(path: &Path) -> io::Result<()> {
     for found in fs::read_dir(path)? {
         let found = found?;
         let (kind, name) = (found.file_type()?, found.file_name());
@@ -17,7 +17,7 @@ pub fn sync_below(path: &Path) -> io::Result<()> {
             continue;
         }
         let synced = if kind.is_dir() {
-            sync_below(&found.path())
+            sync_recursively(&found.path())
         } else if kind.is_file() {
             File::open(found.path()).and_then(|file| file.sync_all())
         } else {

@@ -14,7 +14,7 @@ pub type Addresses = Arc<ArcSwap<BTreeMap<i32, HostPort>>>;
 
 /// The state of a listener that applies to new connections.
 #[derive(Debug)]
-pub struct Entrance {
+pub struct ListenerState {
     /// The listener's config from the control plane.
     pub listener: Arc<ServedListener>,
     /// The broker addresses advertised to its clients.
@@ -24,18 +24,18 @@ pub struct Entrance {
     close: Arc<watch::Sender<bool>>,
 }
 
-impl Entrance {
+impl ListenerState {
     /// Creates the state for `listener`.
     ///
     /// # Errors
     /// Fails if the listener's certificates or key are invalid.
-    pub fn new(listener: ServedListener) -> Result<Entrance, String> {
+    pub fn new(listener: ServedListener) -> Result<ListenerState, String> {
         let tls = listener.tls.as_ref().map(|tls| {
             let clients = tls.client_authorities.as_deref().map(str::as_bytes);
             server_config(tls.certificate.as_bytes(), tls.key.as_bytes(), clients)
         });
         let tls = tls.transpose().map_err(|error| format!("listener {}: {error}", listener.name))?;
-        Ok(Entrance {
+        Ok(ListenerState {
             addresses: Arc::new(ArcSwap::from_pointee(listener.addresses.clone())),
             tls,
             listener: Arc::new(listener),
@@ -60,9 +60,9 @@ impl Entrance {
     /// Existing connections are closed if the listener's name, its use of TLS or its authentication changed.
     /// A new certificate or advertised address does not affect them.
     #[must_use]
-    pub fn instead_of(mut self, before: &Entrance) -> Entrance {
-        let way = |entrance: &Entrance| {
-            let listener = &entrance.listener;
+    pub fn replacing(mut self, before: &ListenerState) -> ListenerState {
+        let access = |state: &ListenerState| {
+            let listener = &state.listener;
             let asks = listener.tls.as_ref().map(|tls| tls.client_authorities.is_some());
             (
                 listener.name.clone(),
@@ -71,7 +71,7 @@ impl Entrance {
                 listener.issuer_authorities.clone(),
             )
         };
-        if way(&self) == way(before) {
+        if access(&self) == access(before) {
             before.addresses.store(self.addresses.load_full());
             (self.addresses, self.close) = (before.addresses.clone(), before.close.clone());
         } else {
@@ -100,7 +100,7 @@ impl Entrance {
         connection: Connection,
         handshakes: &Arc<Handshakes>,
     ) -> io::Result<Connection> {
-        let connection = connection.came_by(&self.listener, &self.addresses);
+        let connection = connection.with_listener(&self.listener, &self.addresses);
         match &self.tls {
             None => Ok(connection),
             Some(config) => handshakes.accept(connection, config).await,

@@ -16,7 +16,7 @@ use rustls::{
 
 /// A verifier for client certificates.
 #[derive(Debug)]
-pub struct Clients {
+pub struct ClientVerifier {
     /// Verifier for CA-signed certificates. `None` if only individual client certificates are trusted.
     webpki: Option<Arc<dyn ClientCertVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
@@ -27,13 +27,13 @@ pub struct Clients {
     pub is_mandatory: bool,
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Creates a verifier that trusts the `trusted` certificates, which must also be in `roots`.
     pub fn new(
         trusted: Vec<CertificateDer<'static>>,
         roots: &RootCertStore,
         provider: Arc<CryptoProvider>,
-    ) -> Result<Clients, VerifierBuilderError> {
+    ) -> Result<ClientVerifier, VerifierBuilderError> {
         let (names, algorithms) = (roots.subjects(), provider.signature_verification_algorithms);
         // Give webpki only the CAs. It treats every root as an issuer, so a trusted client could otherwise
         // sign certificates for others.
@@ -44,11 +44,11 @@ impl Clients {
         } else {
             Some(WebPkiClientVerifier::builder_with_provider(authorities.into(), provider).build()?)
         };
-        Ok(Clients { webpki, trusted, names, algorithms, is_mandatory: true })
+        Ok(ClientVerifier { webpki, trusted, names, algorithms, is_mandatory: true })
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.is_mandatory
     }
@@ -108,7 +108,7 @@ mod tests {
     use crate::config::provider;
 
     #[test]
-    fn a_client_that_is_trusted_by_its_own_certificate_makes_no_others() {
+    fn trusted_client_certificate_cannot_act_as_a_ca() {
         let (alices, bobs, others) =
             (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
         let plain = CertificateParams::default();
@@ -122,7 +122,7 @@ mod tests {
             let trusted: Vec<_> = trusted.iter().map(|one| (*one).clone()).collect();
             let mut roots = RootCertStore::empty();
             trusted.iter().for_each(|one| roots.add(one.clone()).unwrap());
-            let clients = Clients::new(trusted, &roots, provider()).unwrap();
+            let clients = ClientVerifier::new(trusted, &roots, provider()).unwrap();
             assert_eq!(clients.root_hint_subjects().len(), roots.len());
             clients.verify_client_cert(shown, &[], UnixTime::now()).is_ok()
         };

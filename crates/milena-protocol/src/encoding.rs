@@ -6,7 +6,7 @@ use crate::codec::EncodeError;
 
 /// The encoding of variable-length fields in an API version.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct Encoding {
     /// Whether the version uses compact lengths and tagged fields (KIP-482).
     pub flexible: bool,
 }
@@ -24,7 +24,7 @@ pub struct LeaderEndpoint {
     pub rack: Option<String>,
 }
 
-impl Form {
+impl Encoding {
     /// Writes the element count of an array.
     pub fn array(self, out: &mut impl BufMut, count: usize) {
         if self.flexible {
@@ -54,7 +54,7 @@ impl Form {
     /// Writes a nullable string.
     ///
     /// # Errors
-    /// Fails like [`Form::string`].
+    /// Fails like [`Encoding::string`].
     pub fn nullable_string(self, out: &mut impl BufMut, text: Option<&str>) -> Result<(), EncodeError> {
         match text {
             Some(text) => self.string(out, text.as_bytes())?,
@@ -95,20 +95,20 @@ pub(crate) fn leader_endpoints(
     out: &mut impl BufMut,
     endpoints: &[LeaderEndpoint],
 ) -> Result<(), EncodeError> {
-    let form = Form { flexible: true };
+    let encoding = Encoding { flexible: true };
     if endpoints.is_empty() {
-        form.no_tags(out);
+        encoding.no_tags(out);
         return Ok(());
     }
     // Encode into a separate buffer, because the field's size precedes its value.
     let mut field = BytesMut::new();
-    form.array(&mut field, endpoints.len());
+    encoding.array(&mut field, endpoints.len());
     for endpoint in endpoints {
         field.put_i32(endpoint.node_id);
-        form.string(&mut field, endpoint.host.as_bytes())?;
+        encoding.string(&mut field, endpoint.host.as_bytes())?;
         field.put_i32(endpoint.port);
-        form.nullable_string(&mut field, endpoint.rack.as_deref())?;
-        form.no_tags(&mut field);
+        encoding.nullable_string(&mut field, endpoint.rack.as_deref())?;
+        encoding.no_tags(&mut field);
     }
     out.put_slice(&[1, 0]);
     varint(out, field.len());

@@ -23,7 +23,7 @@ static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("MILENA_P
 pub use linux::Heap;
 const _: portable::Heap = portable::Heap;
 
-macro_rules! either {
+macro_rules! dispatch {
     ($($name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)*) => {$(
         pub fn $name($($argument: $kind),*) $(-> $result)? {
             if *IS_PORTABLE { portable::$name($($argument),*) } else { linux::$name($($argument),*) }
@@ -31,12 +31,12 @@ macro_rules! either {
     )*};
 }
 
-either! {
+dispatch! {
     allocate(file: &File, position: u64, len: u64) -> Result<(), Errno>;
     available_memory() -> Option<usize>;
     boot_id() -> String;
     drop_cache(file: &File) -> Result<(), Errno>;
-    fit_heaps(limit: usize);
+    tune_allocator(limit: usize);
     hold_partial_packets(socket: impl AsFd, hold: bool) -> bool;
     is_in_memory(file: &File, position: u64) -> bool;
     lock_file(file: &File) -> Result<(), Errno>;
@@ -48,11 +48,11 @@ either! {
     send_slices(socket: impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize>;
     set_congestion_control(socket: impl AsFd, name: &str) -> io::Result<()>;
     set_unsent_limit(socket: &impl AsFd, bytes: u32) -> io::Result<()>;
-    share_heaps();
+    limit_malloc_arenas();
     start_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     subvolume_id(dir: &File) -> u64;
     sync_file_system(dir: &File, path: &Path) -> io::Result<()>;
-    syncs_tell_of_lost_writes(dir: &File) -> bool;
+    sync_reports_write_errors(dir: &File) -> bool;
     unlock_file(file: &File);
     wait_for_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     wake_reader_at(socket: impl AsFd, bytes: usize);

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::compression::{Lz4Header, Memory, Pieces};
+use crate::compression::{Decompressor, Lz4Header, MemoryCheck};
 use crate::header::{HEADER_LEN, LOG_OVERHEAD, MAX_LENGTH, NO_TIMESTAMP};
 use crate::reader::Reader;
 use crate::record::RawRecord;
@@ -34,7 +34,7 @@ impl Batch<'_> {
         mut visit: impl FnMut(RecordHead) -> ControlFlow<()>,
     ) -> Result<(), RecordsError> {
         if !self.header.is_message() {
-            return self.each_record_of_batch(limit, Memory::Unchecked, visit);
+            return self.each_record_of_batch(limit, MemoryCheck::Unchecked, visit);
         }
         for record in &self.records(limit)? {
             let Record { offset, timestamp, key, .. } = record?;
@@ -49,7 +49,7 @@ impl Batch<'_> {
     pub(crate) fn each_record_of_batch(
         &self,
         limit: usize,
-        memory: Memory,
+        memory: MemoryCheck,
         mut visit: impl FnMut(RecordHead) -> ControlFlow<()>,
     ) -> Result<(), RecordsError> {
         let header = self.header;
@@ -63,7 +63,7 @@ impl Batch<'_> {
             })
         };
         let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
-        let pieces = Pieces::new(header.compression()?, encoded, limit, Lz4Header::Standard)?;
+        let pieces = Decompressor::new(header.compression()?, encoded, limit, Lz4Header::Standard)?;
         let mut input = Input::new(pieces.within_memory(memory));
         let count = header.record_count;
         while input.index < count {
@@ -80,7 +80,7 @@ impl Batch<'_> {
                 index += 1;
             }
             let left = whole.remaining();
-            input.go_on_at(index, left);
+            input.resume_at(index, left);
             if index < count {
                 let (timestamp_delta, offset_delta, has_key) = input.record()?;
                 if show(timestamp_delta, offset_delta, has_key).is_break() {
@@ -99,8 +99,9 @@ impl Batch<'_> {
     /// length of such a record, without decompressing the rest.
     pub(crate) fn check_record_sizes(&self, limit: usize, batch_limit: usize) -> Result<(), RecordsError> {
         let encoded = self.bytes.get(HEADER_LEN..).unwrap_or_default();
-        let pieces = Pieces::new(self.header.compression()?, encoded, batch_limit, Lz4Header::Standard)?;
-        let mut input = Input::new(pieces.within_memory(Memory::Decoder));
+        let pieces =
+            Decompressor::new(self.header.compression()?, encoded, batch_limit, Lz4Header::Standard)?;
+        let mut input = Input::new(pieces.within_memory(MemoryCheck::Decoder));
         while input.index < self.header.record_count {
             input.record_left = usize::MAX;
             let len = input.varint()?;
@@ -128,8 +129,8 @@ impl Batch<'_> {
 
     /// Returns the header, with `max_timestamp` recomputed from the records if it is provably wrong.
     #[must_use]
-    pub fn timed_header(&self) -> BatchHeader {
-        if self.header.has_wrong_time() {
+    pub fn corrected_header(&self) -> BatchHeader {
+        if self.header.has_invalid_max_timestamp() {
             return BatchHeader { max_timestamp: self.newest_timestamp(), ..self.header };
         }
         self.header
@@ -142,7 +143,7 @@ impl BatchHeader {
     /// Milena 0.1 stored compressed batches with the producer's `max_timestamp`, and some producers set it
     /// too low or not at all. Legacy messages are not affected, because Kafka validated them.
     #[must_use]
-    pub fn has_doubtful_time(&self) -> bool {
+    pub fn has_unverified_max_timestamp(&self) -> bool {
         self.attributes.is_compressed()
             && self.timestamp_type() == TimestampType::CreateTime
             && !self.is_message()
@@ -151,9 +152,9 @@ impl BatchHeader {
     /// Returns whether `max_timestamp` is provably wrong, because it is less than the first record's
     /// timestamp.
     #[must_use]
-    pub fn has_wrong_time(&self) -> bool {
+    pub fn has_invalid_max_timestamp(&self) -> bool {
         self.max_timestamp < self.base_timestamp
-            && self.has_doubtful_time()
+            && self.has_unverified_max_timestamp()
             && self.delete_horizon().is_none()
             && self.record_count > 0
     }
@@ -161,7 +162,7 @@ impl BatchHeader {
 
 /// A reader of decompressed bytes that continues across piece boundaries.
 pub(crate) struct Input<'a> {
-    pieces: Pieces<'a>,
+    pieces: Decompressor<'a>,
     /// Position in the current piece.
     at: usize,
     /// Index of the next record.
@@ -171,7 +172,7 @@ pub(crate) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    pub(crate) fn new(pieces: Pieces<'a>) -> Self {
+    pub(crate) fn new(pieces: Decompressor<'a>) -> Self {
         Self { pieces, at: 0, index: 0, record_left: 0 }
     }
 
@@ -194,7 +195,7 @@ impl<'a> Input<'a> {
     }
 
     /// Resumes at record `index`, which starts `left` bytes before the end of the current piece.
-    fn go_on_at(&mut self, index: i32, left: usize) {
+    fn resume_at(&mut self, index: i32, left: usize) {
         self.index = index;
         self.at = self.pieces.piece().len().saturating_sub(left);
     }
@@ -244,17 +245,17 @@ impl<'a> Input<'a> {
     }
 
     fn varint(&mut self) -> Result<i32, RecordsError> {
-        let encoded = self.integer()?;
+        let encoded = self.varint_bytes()?;
         Reader::new(&encoded).varint().map_err(|fault| self.fault(fault))
     }
 
     fn varlong(&mut self) -> Result<i64, RecordsError> {
-        let encoded = self.integer()?;
+        let encoded = self.varint_bytes()?;
         Reader::new(&encoded).varlong().map_err(|fault| self.fault(fault))
     }
 
     /// Copies the bytes of a varint, which may span pieces, so that it can be decoded from a slice.
-    fn integer(&mut self) -> Result<[u8; varint::MAX_LEN_64], RecordsError> {
+    fn varint_bytes(&mut self) -> Result<[u8; varint::MAX_LEN_64], RecordsError> {
         let mut encoded = [0; varint::MAX_LEN_64];
         for place in &mut encoded {
             *place = self.byte()?;

@@ -55,7 +55,7 @@ proptest! {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_shown_no_more() {
+fn visitor_can_stop_early() {
     for codec in Compression::ALL {
         let mut seen = 0;
         let bytes = super::produced(codec);

@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 
 /// The set of connections that have not authenticated yet.
 #[derive(Debug, Default)]
-pub struct Places(Arc<Mutex<Taken>>);
+pub struct PendingConnections(Arc<Mutex<Entries>>);
 
 #[derive(Debug, Default)]
-struct Taken {
+struct Entries {
     next: u64,
     oldest_first: BTreeMap<u64, (IpAddr, Arc<Notify>)>,
     by_ip: HashMap<IpAddr, usize>,
@@ -25,24 +25,24 @@ struct Taken {
 
 /// A guard that keeps one connection in the set until it is dropped or evicted.
 #[derive(Debug)]
-pub struct Place {
-    places: Arc<Mutex<Taken>>,
+pub struct PendingConnection {
+    pending: Arc<Mutex<Entries>>,
     number: u64,
     lost: Arc<Notify>,
 }
 
-impl Places {
+impl PendingConnections {
     /// Adds a connection from `ip`, evicting others as needed to keep the total at or below `most`.
-    pub fn enter(&self, most: usize, ip: IpAddr) -> Place {
+    pub fn enter(&self, most: usize, ip: IpAddr) -> PendingConnection {
         // Count an IPv4-mapped IPv6 address as the IPv4 address.
         let ip = ip.to_canonical();
-        let mut taken = self.0.lock();
-        while taken.oldest_first.len() >= most.max(1) && taken.make_room() {}
-        let (number, lost) = (taken.next, Arc::new(Notify::new()));
-        taken.next += 1;
-        taken.oldest_first.insert(number, (ip, lost.clone()));
-        *taken.by_ip.entry(ip).or_default() += 1;
-        Place { places: self.0.clone(), number, lost }
+        let mut entries = self.0.lock();
+        while entries.oldest_first.len() >= most.max(1) && entries.evict() {}
+        let (number, lost) = (entries.next, Arc::new(Notify::new()));
+        entries.next += 1;
+        entries.oldest_first.insert(number, (ip, lost.clone()));
+        *entries.by_ip.entry(ip).or_default() += 1;
+        PendingConnection { pending: self.0.clone(), number, lost }
     }
 
     /// Returns the number of connections in the set.
@@ -51,9 +51,9 @@ impl Places {
     }
 }
 
-impl Taken {
+impl Entries {
     /// Evicts one connection. Returns `false` if there was none.
-    fn make_room(&mut self) -> bool {
+    fn evict(&mut self) -> bool {
         let most = self.by_ip.values().max();
         let oldest = self.oldest_first.iter().find(|(_, (ip, _))| self.by_ip.get(ip) == most);
         let oldest = oldest.map(|(number, (_, lost))| (*number, lost.clone()));
@@ -75,16 +75,16 @@ impl Taken {
     }
 }
 
-impl Place {
+impl PendingConnection {
     /// Completes when this connection has been evicted.
     pub async fn lost(&self) {
         self.lost.notified().await;
     }
 }
 
-impl Drop for Place {
+impl Drop for PendingConnection {
     fn drop(&mut self) {
-        self.places.lock().leave(self.number);
+        self.pending.lock().leave(self.number);
     }
 }
 
@@ -98,36 +98,36 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    fn is_lost(place: &Place) -> bool {
-        place.lost().now_or_never().is_some()
+    fn is_lost(connection: &PendingConnection) -> bool {
+        connection.lost().now_or_never().is_some()
     }
 
     #[test]
-    fn one_more_takes_the_place_of_the_oldest() {
-        let places = Places::default();
-        let [first, second] = [places.enter(2, ip(1)), places.enter(2, ip(1))];
+    fn new_connection_evicts_the_oldest() {
+        let pending = PendingConnections::default();
+        let [first, second] = [pending.enter(2, ip(1)), pending.enter(2, ip(1))];
         assert!(!is_lost(&first));
-        let third = places.enter(2, ip(1));
+        let third = pending.enter(2, ip(1));
         assert!(is_lost(&first) && !is_lost(&second) && !is_lost(&third));
         drop(second);
-        assert_eq!(places.count(), 1);
-        let fourth = places.enter(2, ip(1));
+        assert_eq!(pending.count(), 1);
+        let fourth = pending.enter(2, ip(1));
         assert!(!is_lost(&third) && !is_lost(&fourth));
         drop(first);
-        assert_eq!(places.count(), 2);
-        drop(places.enter(0, ip(1)));
-        assert_eq!(places.count(), 0);
-        assert!(places.0.lock().by_ip.is_empty());
+        assert_eq!(pending.count(), 2);
+        drop(pending.enter(0, ip(1)));
+        assert_eq!(pending.count(), 0);
+        assert!(pending.0.lock().by_ip.is_empty());
     }
 
     #[test]
-    fn whoever_takes_most_places_loses_them_first() {
-        let places = Places::default();
-        let probe = places.enter(4, ip(1));
-        let flood: Vec<Place> = (0..1000).map(|_| places.enter(4, ip(2))).collect();
+    fn address_with_most_connections_is_evicted_first() {
+        let pending = PendingConnections::default();
+        let probe = pending.enter(4, ip(1));
+        let flood: Vec<PendingConnection> = (0..1000).map(|_| pending.enter(4, ip(2))).collect();
         assert!(!is_lost(&probe) && is_lost(&flood[0]) && !is_lost(&flood[999]));
-        let another = places.enter(4, "::ffff:10.0.0.3".parse().unwrap());
+        let another = pending.enter(4, "::ffff:10.0.0.3".parse().unwrap());
         assert!(!is_lost(&probe) && is_lost(&flood[997]) && !is_lost(&another));
-        assert_eq!(places.count(), 4);
+        assert_eq!(pending.count(), 4);
     }
 }

@@ -15,7 +15,7 @@ impl Values {
     /// Validates every config in `set`.
     ///
     /// # Errors
-    /// Returns the error for the first unknown key or invalid value. It describes what is allowed.
+    /// Returns the error for the first unknown key or invalid value. It lists the allowed values.
     pub fn new(set: Config) -> Result<Values, SettingError> {
         settings::check_broker_config(&set)?;
         Ok(Values { set, cluster_defaults: Config::new() })

@@ -28,7 +28,7 @@ pub enum DecodeError {
         api_key: i16,
         /// The version of the request.
         api_version: i16,
-        /// The invalid field and what is wrong with it.
+        /// The invalid field and the reason.
         reason: String,
     },
 }

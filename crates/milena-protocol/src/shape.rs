@@ -39,7 +39,7 @@ pub const MAX_ELEMENTS: usize = 1 << 18;
 pub struct ShapeError {
     /// Kafka's name for the invalid field.
     pub field: &'static str,
-    /// What is wrong with the field.
+    /// The reason why the field is invalid.
     pub problem: ShapeErrorKind,
 }
 

@@ -172,7 +172,7 @@ pub enum RecordsError {
     Malformed {
         /// Index of the record in its batch.
         index: i32,
-        /// What is wrong with the record.
+        /// The reason why decoding failed.
         fault: Fault,
     },
     /// The batch has bytes after its last record.

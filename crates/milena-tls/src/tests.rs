@@ -164,8 +164,8 @@ fn untrusted_server_receives_an_alert() {
     // More handshake messages follow the certificate.
     let refused = client.receive(flight.filled_mut(), |_| {}, &mut alert);
     assert!(matches!(refused.state, Err(rustls::Error::InvalidCertificate(_))), "{refused:?}");
-    let plaintext = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
-    assert!(matches!(plaintext.state, Err(rustls::Error::AlertReceived(_))), "{plaintext:?}");
+    let received = server.receive(alert.filled_mut(), |_| {}, &mut Buffer::default());
+    assert!(matches!(received.state, Err(rustls::Error::AlertReceived(_))), "{received:?}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Kafka's access control lists: what KafkaUsers say, as an index in which a decision is a lookup.
+//! Kafka ACLs: the rules of all KafkaUsers, indexed so that an authorization decision is a lookup.
 //!
-//! Rules mean what they mean to Kafka's own authorizer. One that denies goes before all that allow. One that allows to read,
-//! write, delete or alter allows to describe, too, and one that allows to alter settings allows to see them; one that denies
-//! does not deny more than it names.
+//! Rules have the same meaning as in Kafka's authorizer. A deny rule takes precedence over all allow rules.
+//! Allowing `Read`, `Write`, `Delete` or `Alter` implies `Describe`, and allowing `AlterConfigs` implies
+//! `DescribeConfigs`. A deny rule only denies the operations that it lists.
 
 mod answers;
 mod binding;

@@ -1,41 +1,42 @@
-//! How much of something may be used in a second, and how long whoever used more has to wait: as Kafka reckons it.
+//! A token bucket that computes quota throttle times the way Kafka does.
 
 use std::time::Duration;
 
-/// A rate, and what was used of it.
+/// A token bucket. Its balance can go negative, and the client is throttled until it is back at zero.
 #[derive(Clone, Debug)]
 pub struct Allowance {
-    /// So much in a second.
+    /// Refill rate, in tokens per second.
     rate: f64,
-    /// What was not used for a while can be used at once, up to that much.
+    /// Bucket capacity, which is the maximum burst, in tokens.
     reserve: f64,
-    /// What is left; less than nothing where too much was used.
+    /// Current balance in tokens; negative if the quota is exceeded.
     left: f64,
     at: Duration,
 }
 
 impl Allowance {
-    /// So much in a second, reckoned over that time. `now` is a time since any moment that stays.
+    /// Creates a full bucket that refills at `rate` tokens per second and holds the tokens for a window of
+    /// `over`. `now` is relative to an arbitrary fixed instant.
     #[must_use]
     pub fn new(rate: f64, over: Duration, now: Duration) -> Self {
         let reserve = rate * over.as_secs_f64();
         Self { rate, reserve, left: reserve, at: now }
     }
 
-    /// Notes that so much was used, and answers how long its user has to wait before it uses more.
+    /// Consumes `amount` tokens and returns the throttle time.
     pub fn spend(&mut self, amount: f64, now: Duration) -> Duration {
         self.refill(now);
         self.left -= amount;
         self.wait()
     }
 
-    /// How long its user has to wait before it uses more.
+    /// Returns the throttle time remaining at `now`.
     pub fn wait_at(&mut self, now: Duration) -> Duration {
         self.refill(now);
         self.wait()
     }
 
-    /// How long until it is as a new one, if nothing is used meanwhile.
+    /// Returns the time until the bucket is full if no more tokens are consumed.
     pub fn until_full(&mut self, now: Duration) -> Duration {
         self.refill(now);
         if self.left >= self.reserve {
@@ -54,7 +55,7 @@ impl Allowance {
         if self.left >= 0.0 {
             return Duration::ZERO;
         }
-        // A rate of nothing is waited for without end.
+        // With a rate of zero, the wait is infinite.
         Duration::try_from_secs_f64(-self.left / self.rate).unwrap_or(Duration::MAX)
     }
 }
@@ -74,11 +75,11 @@ mod tests {
     #[test]
     fn what_goes_beyond_is_waited_for() {
         let mut allowance = Allowance::new(100.0, OVER, seconds(5));
-        assert_eq!(allowance.spend(1000.0, seconds(5)), Duration::ZERO, "ten seconds' worth at once");
+        assert_eq!(allowance.spend(1000.0, seconds(5)), Duration::ZERO, "a burst of 10 seconds is allowed");
         assert_eq!(allowance.spend(200.0, seconds(5)), seconds(2));
         assert_eq!(allowance.wait_at(seconds(6)), seconds(1));
         assert_eq!(allowance.spend(0.0, seconds(8)), Duration::ZERO);
-        assert_eq!(allowance.spend(1000.0, seconds(1000)), Duration::ZERO, "no more than that is saved up");
+        assert_eq!(allowance.spend(1000.0, seconds(1000)), Duration::ZERO, "the burst is capped");
         assert_eq!(allowance.spend(1.0, seconds(1000)), Duration::from_millis(10));
         assert_eq!(allowance.until_full(seconds(1001)), Duration::from_millis(9010));
         assert_eq!(allowance.until_full(seconds(1011)), Duration::ZERO);
@@ -94,7 +95,7 @@ mod tests {
     }
 
     proptest! {
-        /// A client that waits as it is told uses no more than the rate, beyond what it may use at once.
+        /// A client that honors its throttle times never exceeds the rate plus one burst.
         #[test]
         fn whoever_waits_as_told_keeps_to_the_rate(amounts in prop::collection::vec(0u32..5000, 1..50)) {
             let (mut allowance, mut now, mut used) = (Allowance::new(100.0, OVER, seconds(0)), seconds(0), 0.0);

@@ -1,4 +1,5 @@
-//! Who a client certificate names, as Kafka has it: its subject as Java writes it, through `ssl.principal.mapping.rules`.
+//! Derives a user name from a client certificate as Kafka does: formats the subject like Java, then applies
+//! `ssl.principal.mapping.rules`.
 
 mod mapping_rules;
 mod subject;

@@ -1,5 +1,5 @@
-//! Tokens that their issuer has signed (RFC 7519, in the compact form of RFC 7515). `jsonwebtoken` reads claims and keys;
-//! ring, which is here for TLS anyway, checks signatures.
+//! Signed JSON Web Tokens (RFC 7519, in the compact serialization of RFC 7515). `jsonwebtoken` parses claims
+//! and keys. `ring`, which TLS already depends on, verifies signatures.
 
 mod claims;
 mod keys;
@@ -13,72 +13,74 @@ use thiserror::Error;
 pub use claims::{Expected, Identity};
 pub use keys::Jwks;
 
-/// Longest token that is looked at; those of large issuers take some kilobytes.
+/// Maximum token size in bytes. Tokens from large identity providers are a few kilobytes.
 const MAX_TOKEN: usize = 64 * 1024;
 
-/// A token that was read, and not verified yet.
+/// A parsed token that has not been verified.
 #[derive(Debug)]
 pub struct Jwt<'a> {
     header: Header,
     claims: Map<String, Value>,
-    /// Header and claims as they were signed.
+    /// The signing input: the encoded header and claims.
     signed: &'a str,
     signature: Vec<u8>,
 }
 
-/// That of `jsonwebtoken` refuses the algorithm `Ed25519` (RFC 9864), which issuers sign with.
+/// The JOSE header. `jsonwebtoken`'s header type rejects the algorithm `Ed25519` (RFC 9864), which some
+/// issuers use.
 #[derive(Debug, Deserialize)]
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// Extensions that have to be understood.
+    /// Critical extensions, which the recipient must support.
     crit: Option<Value>,
 }
 
-/// What is wrong with a token.
+/// The reason a token is rejected.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum TokenError {
-    /// It cannot be read.
-    #[error("it is no signed JWT")]
+    /// The token cannot be parsed.
+    #[error("not a valid signed JWT")]
     Malformed,
-    /// Unsigned ones, and those signed with a shared secret, prove nothing.
-    #[error("it is signed by {0:?}, which is not taken")]
+    /// The algorithm is unsupported. Unsigned tokens and shared-secret signatures do not prove who issued a
+    /// token.
+    #[error("unsupported signature algorithm {0:?}")]
     Algorithm(String),
-    /// The issuer may have a new one.
-    #[error("no key of the issuer has the id {0:?}")]
+    /// The key ID is unknown. The issuer may have rotated its keys.
+    #[error("the issuer's JWKS has no key with ID {0:?}")]
     UnknownKey(String),
-    /// Somebody else made it, or changed it.
-    #[error("its signature is wrong")]
+    /// The token was forged or modified.
+    #[error("invalid signature")]
     Signature,
-    /// It is over.
-    #[error("it has expired {0} s ago")]
+    /// The token has expired.
+    #[error("token expired {0} s ago")]
     Expired(u64),
-    /// It is not valid yet, or its issuer's clock is fast.
-    #[error("it becomes valid in {0} s")]
+    /// The token is not valid yet, or the issuer's clock is ahead.
+    #[error("token is not valid for another {0} s")]
     NotYetValid(u64),
-    /// A claim is missing or is of another type.
-    #[error("it has no claim {0:?} that can be read")]
+    /// A claim is missing or has the wrong type.
+    #[error("claim {0:?} is missing or invalid")]
     Missing(String),
-    /// Of another issuer.
-    #[error("it was issued by {0:?}")]
+    /// The token comes from a different issuer.
+    #[error("unexpected issuer {0:?}")]
     Issuer(String),
-    /// Made for others.
+    /// The token is for a different audience.
     #[error(
-        "it is meant for another audience than {expected:?}, which authentication.audience of the listener says: {named}"
+        "wrong audience: the listener's authentication.audience is {expected:?}, but the token has {named}"
     )]
     Audience {
-        /// For whom it has to be.
+        /// The required audience.
         expected: String,
-        /// For whom it is.
+        /// The token's `aud` claim.
         named: String,
     },
 }
 
 impl<'a> Jwt<'a> {
-    /// Reads a token.
+    /// Parses a token without verifying it.
     ///
     /// # Errors
-    /// It is none, or asks for extensions.
+    /// Fails if the token is malformed or requires critical extensions.
     pub fn parse(token: &'a str) -> Result<Jwt<'a>, TokenError> {
         Self::read(token).ok_or(TokenError::Malformed)
     }
@@ -92,14 +94,14 @@ impl<'a> Jwt<'a> {
         header.crit.is_none().then_some(Jwt { header, claims, signed, signature })
     }
 
-    /// Who issued it, as it says itself.
+    /// Returns the unverified `iss` claim.
     #[must_use]
     pub fn issuer(&self) -> Option<&str> {
         self.claims.get("iss")?.as_str()
     }
 }
 
-/// Base64 as tokens have it.
+/// Decodes unpadded base64url.
 fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text).ok()
 }

@@ -1,4 +1,12 @@
-//! Which user is at the other end of a connection, and what that user may do. Pure: no I/O, clock or async.
+//! Authentication, authorization and quota logic.
+//!
+//! - [`scram`], [`plain`] and [`oauth_bearer`] implement the server side of the SASL mechanisms.
+//! - [`jwt`] validates bearer tokens, and [`certificate`] maps client certificates to user names.
+//! - [`acl`] evaluates ACLs for a [`Principal`] and caches Kubernetes RBAC decisions.
+//! - [`TokenBucket`] computes quota throttle times.
+//!
+//! The crate has no I/O, clock or async code: callers pass in the time and random bytes. A [`Denied`] error
+//! never contains a secret, and does not reveal to the client whether a user exists.
 
 pub mod acl;
 mod allowance;

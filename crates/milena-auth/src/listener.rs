@@ -1,23 +1,26 @@
-//! Whether clients could log in at a listener at all.
+//! Validates a listener's authentication config.
 
 use milena_crds::listeners::{AuthenticationType, ListenerAuthentication};
 
 use crate::certificate::MappingRules;
 
-/// Tries what a listener says of logins; `is_encrypted`: whether it has TLS.
+/// Validates a listener's authentication config. `is_encrypted` is whether the listener uses TLS.
 ///
 /// # Errors
-/// What is wrong, and what to do.
+/// Returns a message that describes the problem and how to fix it.
 pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), String> {
     match way.kind {
         AuthenticationType::ScramSha256 | AuthenticationType::ScramSha512 => {}
         AuthenticationType::Tls if !is_encrypted => {
-            return Err("type: tls needs tls: true, for clients show certificates in TLS alone".to_owned());
+            return Err(
+                "type: tls requires tls: true, because client certificates are part of the TLS handshake"
+                    .to_owned(),
+            );
         }
         _ if !is_encrypted && !way.allow_plain_text => {
             return Err(
                 "passwords and tokens would be sent in plain text: set tls: true, or allowPlainText: true \
-                        where nobody else can read them"
+                        if the network is trusted"
                     .to_owned(),
             );
         }
@@ -25,12 +28,12 @@ pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), Str
     }
     if way.kind == AuthenticationType::OAuth {
         match (&way.jwks_endpoint_uri, &way.valid_issuer_uri) {
-            // The issuer is not asked, and may be called as it likes.
+            // The issuer is not contacted in this case, so its name can be any string.
             (Some(keys), _) => check_https("jwksEndpointUri", keys)?,
             (None, Some(issuer)) => check_https("validIssuerUri", issuer)?,
             (None, None) => {
                 return Err(
-                    "type: oauth needs validIssuerUri or jwksEndpointUri: whose tokens are taken?".to_owned()
+                    "type: oauth requires validIssuerUri or jwksEndpointUri to verify tokens".to_owned()
                 );
             }
         }
@@ -39,13 +42,14 @@ pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), Str
     rules.map(drop).map_err(|error| format!("principalMappingRules: {error}"))
 }
 
-/// Whoever can change an issuer's keys on their way can be anybody.
+/// Requires an HTTPS URI, because an attacker who can modify an issuer's keys in transit can impersonate any
+/// user.
 ///
 /// # Errors
-/// It is another scheme.
+/// Fails if the URI has another scheme.
 pub fn check_https(name: &str, uri: &str) -> Result<(), String> {
     let is_https = uri.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("https://"));
-    if is_https { Ok(()) } else { Err(format!("{name} {uri:?} does not begin with https://")) }
+    if is_https { Ok(()) } else { Err(format!("{name} {uri:?} must start with https://")) }
 }
 
 #[cfg(test)]
@@ -76,7 +80,7 @@ mod tests {
             (r#"{"type": "plain"}"#, false, "allowPlainText"),
             (r#"{"type": "serviceaccount"}"#, false, "allowPlainText"),
             (r#"{"type": "tls", "allowPlainText": true}"#, false, "tls: true"),
-            (r#"{"type": "oauth"}"#, true, "whose tokens"),
+            (r#"{"type": "oauth"}"#, true, "to verify tokens"),
             (r#"{"type": "oauth", "validIssuerUri": "http://issuer"}"#, true, "https://"),
             (
                 r#"{"type": "oauth", "validIssuerUri": "x", "jwksEndpointUri": "http://issuer"}"#,

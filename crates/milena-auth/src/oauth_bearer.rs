@@ -1,32 +1,31 @@
-//! OAUTHBEARER (RFC 7628): a token says who the client is.
+//! SASL/OAUTHBEARER (RFC 7628): the client authenticates with a bearer token.
 
 use crate::{Denied, scram::sasl_name};
 
 const SEPARATOR: char = '\x01';
 
-/// The client's answer to a refusal, by which it has the reason as an error.
+/// The message with which a client acknowledges an error challenge. The server then fails the authentication.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
-/// What a refused client is told (RFC 7628, section 3.2.2), as Kafka says it.
+/// The error challenge for a rejected token (RFC 7628, section 3.2.2), identical to Kafka's.
 pub const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
-/// What a client says.
+/// The client's initial message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BearerLogin {
-    /// The user for whom it wants to act, where it says so.
+    /// The user that the client wants to act as, if specified.
     pub authorization_id: Option<String>,
-    /// The client's token.
+    /// The bearer token.
     pub token: String,
 }
 
 impl BearerLogin {
-    /// Reads `n,[a=…],^Aauth=Bearer …^A^A`, where `^A` is a byte of that value. Further pairs are passed over.
+    /// Parses `n,[a=…],^Aauth=Bearer …^A^A`, where `^A` is the byte 0x01. Other key-value pairs are ignored.
     ///
     /// # Errors
-    /// It is no such message.
+    /// Fails if the message is malformed.
     pub fn parse(message: &[u8]) -> Result<BearerLogin, Denied> {
-        Self::read(message)
-            .ok_or_else(|| Denied::silently("the client's first message is not one of OAUTHBEARER"))
+        Self::read(message).ok_or_else(|| Denied::silently("malformed OAUTHBEARER initial client message"))
     }
 
     fn read(message: &[u8]) -> Option<BearerLogin> {
@@ -53,7 +52,7 @@ impl BearerLogin {
     }
 }
 
-/// The token of `Bearer TOKEN`.
+/// Extracts the token from `Bearer TOKEN`.
 fn bearer(value: &str) -> Option<String> {
     let (scheme, token) = value.split_once(' ')?;
     let token = token.trim_start_matches(' ');

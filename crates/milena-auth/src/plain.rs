@@ -1,21 +1,22 @@
-//! PLAIN (RFC 4616): name and password as they are, and Kafka's answers where there is none.
+//! SASL/PLAIN (RFC 4616): the client sends its user name and password in clear text. Error messages match
+//! Kafka's.
 
 use crate::{Denied, scram::other_authorization_id};
 
-/// What a client says.
+/// The client's credentials.
 #[derive(PartialEq, Eq)]
 pub struct PlainLogin {
-    /// The user's name.
+    /// The user name.
     pub user: String,
-    /// The user's password.
+    /// The password.
     pub password: String,
 }
 
 impl PlainLogin {
-    /// Reads `[authorization id] NUL user NUL password`.
+    /// Parses `[authorization id] NUL user NUL password`.
     ///
     /// # Errors
-    /// It is no such message, or the client wants to act for another user.
+    /// Fails if the message is malformed or the client wants to act as another user.
     pub fn parse(message: &[u8]) -> Result<PlainLogin, Denied> {
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
@@ -35,7 +36,7 @@ impl PlainLogin {
         Ok(PlainLogin { user: user.to_owned(), password: password.to_owned() })
     }
 
-    /// Kafka's answer to a wrong password, and to a wrong name.
+    /// Returns Kafka's error for a wrong password or an unknown user.
     #[must_use]
     pub fn wrong_password() -> Denied {
         Denied::openly("Authentication failed: Invalid username or password")

@@ -1,11 +1,11 @@
-//! Who asks.
+//! The identity of a client.
 
 use std::{fmt, sync::Arc};
 
-/// A client that did not log in.
+/// User name of unauthenticated clients.
 const ANONYMOUS: &str = "ANONYMOUS";
 
-/// The user, as Kafka names one: `User:alice`.
+/// A Kafka principal, displayed as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
     name: Arc<str>,
@@ -13,31 +13,31 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// The user of that name.
+    /// Creates the principal for a user name.
     #[must_use]
     pub fn user(name: impl Into<Arc<str>>) -> Self {
         Self { name: name.into(), groups: Arc::default() }
     }
 
-    /// The same user as a member of these groups of Kubernetes, to which RBAC may give rights.
+    /// Sets the user's Kubernetes groups, to which RBAC can grant permissions.
     #[must_use]
     pub fn in_groups(self, groups: Vec<String>) -> Self {
         Self { groups: groups.into(), ..self }
     }
 
-    /// A client that did not log in.
+    /// Returns the principal of unauthenticated clients.
     #[must_use]
     pub fn anonymous() -> Self {
         Self::user(ANONYMOUS)
     }
 
-    /// The user's name, without Kafka's `User:`.
+    /// Returns the user name without the `User:` prefix.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The groups of Kubernetes in which the user is.
+    /// Returns the user's Kubernetes groups.
     #[must_use]
     pub fn groups(&self) -> &[String] {
         &self.groups

@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802): a client proves that it knows a user's password, which is never sent.
+//! SASL/SCRAM (RFC 5802): the client proves that it knows a password without sending it.
 
 mod credential;
 mod messages;
@@ -15,7 +15,7 @@ pub(crate) use messages::sasl_name;
 pub(crate) use server::other_authorization_id;
 pub use server::{Challenged, Decoys, is_password};
 
-/// SCRAM with one of its hashes.
+/// A SCRAM mechanism, identified by its hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ScramMechanism {
     /// SCRAM-SHA-256
@@ -25,10 +25,10 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both.
+    /// All supported mechanisms.
     pub const ALL: [ScramMechanism; 2] = [ScramMechanism::Sha256, ScramMechanism::Sha512];
 
-    /// Its name in SASL.
+    /// Returns the SASL mechanism name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -37,13 +37,13 @@ impl ScramMechanism {
         }
     }
 
-    /// The one of that number in Kafka's AlterUserScramCredentials.
+    /// Returns the mechanism with this type code in `AlterUserScramCredentials`.
     #[must_use]
     pub fn of_type(number: i8) -> Option<ScramMechanism> {
         Self::ALL.into_iter().find(|mechanism| mechanism.kafka_type() == number)
     }
 
-    /// Its number in Kafka's AlterUserScramCredentials and DescribeUserScramCredentials.
+    /// Returns the type code used in `AlterUserScramCredentials` and `DescribeUserScramCredentials`.
     #[must_use]
     pub fn kafka_type(self) -> i8 {
         match self {
@@ -52,7 +52,7 @@ impl ScramMechanism {
         }
     }
 
-    /// What a user's password is checked against by this mechanism, where there is such a password.
+    /// Returns the user's credential for this mechanism, if any.
     #[must_use]
     pub fn of_user(self, credentials: &UserCredentials) -> Option<&ScramCredential> {
         match self {
@@ -61,7 +61,7 @@ impl ScramMechanism {
         }
     }
 
-    /// Gives a user another password for this mechanism, or takes it away.
+    /// Sets or removes the user's credential for this mechanism.
     pub fn set(self, credentials: &mut UserCredentials, credential: Option<ScramCredential>) {
         match self {
             ScramMechanism::Sha256 => credentials.sha256 = credential,
@@ -92,7 +92,7 @@ impl ScramMechanism {
         digest::digest(algorithm, bytes)
     }
 
-    /// Length of its hashes in bytes.
+    /// Returns the digest length in bytes.
     fn hash_len(self) -> usize {
         match self {
             ScramMechanism::Sha256 => digest::SHA256_OUTPUT_LEN,

@@ -1,4 +1,4 @@
-//! An authority, and the certificates that it signs.
+//! A CA and the certificates that it issues.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -10,18 +10,18 @@ use crate::given::{newest, pem, read_all};
 use crate::{Error, Given, Validity};
 
 const DAY: i64 = 24 * 3600;
-/// How long an authority is good for: ten years.
+/// Lifetime of a CA certificate in seconds: 10 years.
 const AUTHORITY: i64 = 3652 * DAY;
-/// How long brokers' and users' certificates are: a year.
+/// Lifetime of broker and user certificates in seconds: 1 year.
 const YEAR: i64 = 365 * DAY;
-/// A certificate is good from a while before it was made: clocks differ.
+/// Seconds by which certificates are backdated to tolerate clock skew.
 const EARLIER: i64 = 3600;
 
-/// Signs certificates. Its key stays for as long as it lives: a renewed certificate is of the same key, so that what was signed
-/// before is trusted by whoever has either.
+/// A certificate authority. Renewal keeps its key, so peers with either the old or the new CA certificate
+/// trust everything that it has signed.
 pub struct Authority {
     subject: DistinguishedName,
-    /// Its own, and perhaps those that lead on to its parents.
+    /// The CA's own certificates, optionally followed by the chain of its parent CAs.
     certificates: String,
     own: String,
     key: String,
@@ -30,52 +30,54 @@ pub struct Authority {
     validity: Validity,
 }
 
-/// A certificate with its key.
+/// An issued certificate and its private key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate.
     pub certificate: String,
     /// Its private key (PKCS #8).
     pub key: String,
-    /// How long it is good for.
+    /// The validity period.
     pub validity: Validity,
 }
 
 impl std::fmt::Debug for Issued {
-    /// Without the key: logs are read by many.
+    /// Omits the private key so that it cannot end up in logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Issued").field("validity", &self.validity).finish_non_exhaustive()
     }
 }
 
 impl Authority {
-    /// A new one with a key of its own; clients see the name as the issuer.
+    /// Generates a CA with a new key. Clients see `name` as the issuer.
     ///
     /// # Errors
-    /// When there are no random numbers, or the name can stand in no certificate.
+    /// Fails if random numbers are unavailable or the name is not valid in a certificate.
     pub fn generate(name: &str, now: i64) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
         let certificate = sign_itself(subject(name), &key, now)?;
         Self::read(&certificate, &key.serialize_pem())
     }
 
-    /// One that was made before: its certificates, the newest of which signs, and the key.
+    /// Loads an existing CA from its certificates and key. The newest certificate for that key is used for
+    /// signing.
     ///
     /// # Errors
-    /// When they are none, or do not belong together.
+    /// Fails if the certificates or the key are invalid or do not match.
     pub fn read(certificates: &str, key: &str) -> Result<Self, Error> {
         let wrong = |why: &dyn std::fmt::Display| Error::Authority(why.to_string());
         let mut all = read_all(certificates).map_err(|why| wrong(&why))?;
         let pair = KeyPair::from_pem(key).map_err(|why| wrong(&why))?;
-        // Behind them may stand those of its parents, who sign for others, too.
+        // Skip the certificates of parent CAs, which also sign for others.
         all.retain(|one| one.public_key == pair.public_key_raw());
-        let newest = newest(&all).ok_or_else(|| wrong(&"the key is not that of its certificate"))?;
+        let newest = newest(&all).ok_or_else(|| wrong(&"its private key does not match its certificate"))?;
         if !newest.is_authority {
-            return Err(wrong(&"its certificate is not that of an authority"));
+            return Err(wrong(&"its certificate is not a CA certificate"));
         }
         let subject = newest.distinguished_name.clone();
-        let subject =
-            subject.ok_or_else(|| wrong(&"its name has more than certificates made here can repeat"))?;
+        let subject = subject.ok_or_else(|| {
+            wrong(&"its subject has repeated or multi-valued attributes, or an unsupported string type")
+        })?;
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = subject.clone();
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -94,40 +96,43 @@ impl Authority {
         })
     }
 
-    /// The certificates by which clients trust brokers. Many take an authority only with all of its parents.
+    /// Returns the CA bundle that clients use to trust brokers. It includes the parent CAs because many
+    /// clients require the full chain.
     #[must_use]
     pub fn certificates(&self) -> &str {
         &self.certificates
     }
 
-    /// The certificates by which brokers trust clients: its own alone. What its parents have signed is for others.
+    /// Returns the trust anchors for client certificates. Parent CAs are excluded, because other certificates
+    /// that they signed must not authenticate.
     #[must_use]
     pub fn anchors(&self) -> &str {
         &self.own
     }
 
-    /// Its private key (PKCS #8).
+    /// Returns the private key (PKCS #8).
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// How long its newest certificate is good for.
+    /// Returns the validity period of the newest certificate.
     #[must_use]
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// Whether it says of a certificate that this authority has signed it.
+    /// Returns whether the certificate's authority key identifier names this CA. Does not verify the
+    /// signature.
     #[must_use]
     pub fn has_signed(&self, one: &Given) -> bool {
         one.signed_by.as_ref() == Some(&self.key_id)
     }
 
-    /// The same authority with a further certificate, where it is time for one; those that have ended go.
+    /// Returns the CA with a new certificate added and expired ones removed, or `None` if renewal is not due.
     ///
     /// # Errors
-    /// When it cannot be signed.
+    /// Fails if the new certificate cannot be signed.
     pub fn renew(&self, now: i64) -> Result<Option<Self>, Error> {
         if now < self.validity.renewal() {
             return Ok(None);
@@ -140,10 +145,10 @@ impl Authority {
         Self::read(&certificates, &self.key).map(Some)
     }
 
-    /// What a broker shows clients who come by one of `names`: host names and IP addresses.
+    /// Issues a server certificate for `names`, which are host names or IP addresses.
     ///
     /// # Errors
-    /// When a name can stand in no certificate.
+    /// Fails if a name is not valid in a certificate.
     pub fn sign_server(&self, names: &[String], now: i64) -> Result<Issued, Error> {
         let common = names.iter().find(|name| name.len() <= 64).map_or("milena", String::as_str);
         let mut parameters = leaf(common, ExtendedKeyUsagePurpose::ServerAuth, now);
@@ -153,10 +158,10 @@ impl Authority {
         self.sign(parameters)
     }
 
-    /// What a user shows brokers: the subject is the user's name, `CN=alice`.
+    /// Issues a client certificate whose subject is the user name, such as `CN=alice`.
     ///
     /// # Errors
-    /// When the name can stand in no certificate.
+    /// Fails if the name is not valid in a certificate.
     pub fn sign_user(&self, name: &str, now: i64) -> Result<Issued, Error> {
         self.sign(leaf(name, ExtendedKeyUsagePurpose::ClientAuth, now))
     }
@@ -172,7 +177,7 @@ impl Authority {
     }
 }
 
-/// The certificate of an authority, signed with its own key.
+/// Creates a self-signed CA certificate.
 fn sign_itself(name: DistinguishedName, key: &KeyPair, now: i64) -> Result<String, Error> {
     let mut parameters = lasting(now, AUTHORITY);
     parameters.distinguished_name = name;
@@ -204,7 +209,7 @@ fn subject(name: &str) -> DistinguishedName {
     subject
 }
 
-/// A name as certificates have it.
+/// Converts a host name or IP address to a subject alternative name.
 fn host(name: &str) -> Result<SanType, Error> {
     if let Ok(address) = name.parse() {
         return Ok(SanType::IpAddress(address));

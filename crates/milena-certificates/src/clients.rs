@@ -1,4 +1,5 @@
-//! Clients that are known by the common names of their certificates, where several authorities stand for several kinds of them.
+//! Identifies clients by the common name of their certificate, on servers where each kind of client has its
+//! own CAs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::trust::{check_client, check_signature_12, check_signature_13};
 
-/// The clients that some authorities have signed for.
+/// Verifies client certificates against a set of CAs after the handshake.
 #[derive(Debug)]
 pub struct Clients {
     webpki: Arc<dyn ClientCertVerifier>,
@@ -21,10 +22,10 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Those of these authorities.
+    /// Creates a verifier that trusts these CAs.
     ///
     /// # Errors
-    /// None of them can be read.
+    /// Fails if none of the certificates can be parsed.
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, VerifierBuilderError> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
@@ -32,7 +33,7 @@ impl Clients {
         Ok(Self { webpki: webpki.build()?, trusted })
     }
 
-    /// The common name of a client that has shown these certificates, if it is one of them `now`.
+    /// Returns the client's common name if its certificate chain is trusted and valid at `now`.
     #[must_use]
     pub fn name_of(&self, shown: &[CertificateDer<'_>], now: i64) -> Option<String> {
         let (own, between) = shown.split_first()?;
@@ -46,7 +47,8 @@ impl Clients {
     }
 }
 
-/// Lets a handshake pass with any certificate whose key the client has, and with none: [`Clients`] say afterwards whose it is.
+/// Accepts a handshake with no client certificate, or with any certificate whose key the client holds. A
+/// [`ClientVerifier`] identifies the client afterwards.
 #[derive(Debug)]
 pub struct AnyClient(WebPkiSupportedAlgorithms);
 

@@ -1,4 +1,4 @@
-//! Certificates that users bring: what is in them, and whether brokers can serve them.
+//! Parses user-provided certificates and checks that brokers can serve them.
 
 #[cfg(test)]
 mod tests;
@@ -15,76 +15,76 @@ use crate::pem_text::{certificates, read_private_key};
 use crate::trust::{has_signed, is_key_of};
 use crate::{Validity, day};
 
-/// Longest chain in bytes: clients refuse handshakes that are longer.
+/// Maximum chain size in bytes. Clients reject larger handshakes.
 const LONGEST: usize = 64 * 1024;
 
-/// What is in a certificate.
+/// A parsed certificate.
 #[derive(Clone, Debug)]
 pub struct Given {
-    /// Its subject, for people.
+    /// The subject, for display.
     pub subject: String,
-    /// Host names and addresses that it is for.
+    /// The host names and IP addresses in the subject alternative names.
     pub names: Vec<String>,
-    /// How long it is good for.
+    /// The validity period.
     pub validity: Validity,
-    /// Whether it may sign others.
+    /// Whether this is a CA certificate.
     pub is_authority: bool,
     pub(crate) der: CertificateDer<'static>,
     pub(crate) public_key: Vec<u8>,
     pub(crate) key_id: Option<Vec<u8>>,
-    /// The id of the key that has signed it.
+    /// The authority key identifier.
     pub(crate) signed_by: Option<Vec<u8>>,
-    /// The subject, where certificates that are made here can name it as their issuer.
+    /// The subject, if `rcgen` can reproduce it as an issuer name.
     pub(crate) distinguished_name: Option<DistinguishedName>,
-    /// Whether servers may show it.
+    /// Whether the extended key usage permits server authentication.
     is_for_servers: bool,
 }
 
-/// Why brokers cannot serve a certificate.
+/// The reason brokers cannot serve a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
-    /// There is no PEM in the text.
-    #[error("there is no certificate in it: PEM begins with -----BEGIN CERTIFICATE-----")]
+    /// The text contains no PEM certificate.
+    #[error("no certificate found: expected PEM starting with -----BEGIN CERTIFICATE-----")]
     Missing,
-    /// Longer than clients take.
+    /// The chain is larger than clients accept.
     #[error(
-        "it has {0} bytes, and clients take no more than {LONGEST}: leave out what does not lead to the authority"
+        "the chain has {0} bytes, but clients accept at most {LONGEST}: remove certificates that do not lead to the CA"
     )]
     TooLong(usize),
-    /// What is between the lines of PEM is no certificate.
-    #[error("its certificate number {0} cannot be read")]
+    /// A PEM section does not contain a valid certificate.
+    #[error("certificate {0} in the chain cannot be parsed")]
     Unreadable(usize),
-    /// It has ended, or what clients need to go on from it has.
-    #[error("{0} ended on {1}: renew it")]
+    /// The certificate or a required intermediate certificate has expired.
+    #[error("{0} expired on {1}: renew it")]
     Ended(String, String),
-    /// The same is not good yet.
-    #[error("{0} is good from {1} on only")]
+    /// The certificate or a required intermediate certificate is not valid yet.
+    #[error("{0} is not valid before {1}")]
     TooEarly(String, String),
-    /// It says that it is for something else.
-    #[error("it is not for servers: it needs the extended key usage serverAuth")]
+    /// The extended key usage excludes server authentication.
+    #[error("not a server certificate: it needs the extended key usage serverAuth")]
     Purpose,
-    /// There is no key that can be used.
+    /// There is no usable private key.
     #[error(
-        "its private key cannot be read: an unencrypted key in PEM is needed, of RSA, ECDSA (P-256 or P-384) or Ed25519"
+        "the private key cannot be parsed: expected an unencrypted RSA, ECDSA (P-256 or P-384) or Ed25519 key in PEM format"
     )]
     Key,
-    /// The key is of another certificate.
+    /// The private key belongs to a different certificate.
     #[error(
-        "its private key is that of another certificate; the first certificate has to be the broker's own"
+        "the private key does not match the certificate; the broker's certificate must be first in the chain"
     )]
     OtherKey,
 }
 
-/// What a broker is to show clients: its certificate with those that lead to the authority, and the key.
+/// Validates a broker's certificate chain and private key. Returns the leaf certificate.
 ///
 /// # Errors
-/// Why no broker could serve it, or no client would take it.
+/// Fails if brokers could not serve the certificate or clients would reject it.
 pub fn judge(chain: &str, key: &str, now: i64) -> Result<Given, Unusable> {
     let mut all = read_all(chain)?.into_iter();
     let own = all.next().ok_or(Unusable::Missing)?;
     own.check_time(now)?;
-    // Clients go on to an authority of their own wherever they can, and never look at what is behind it, such as the old authority
-    // that has signed the new one.
+    // Only check the direct issuers. Clients stop at the first CA that they trust and ignore the rest of the
+    // chain, such as an expired root that cross-signed the current root.
     let signers: Vec<Given> = all.filter(|one| has_signed(&one.der, &own.der)).collect();
     let leads_on = |one: &Given| one.check_time(now).is_ok() || has_signed(&one.der, &one.der);
     if !signers.iter().any(leads_on) {
@@ -111,15 +111,15 @@ impl Given {
     }
 }
 
-/// Certificates by which others are to be trusted: at least one.
+/// Parses a bundle of trusted certificates.
 ///
 /// # Errors
-/// When there is none, or one cannot be read.
+/// Fails if the bundle is empty or too large, or if a certificate cannot be parsed.
 pub fn judge_authorities(certificates: &str) -> Result<Vec<Given>, Unusable> {
     read_all(certificates)
 }
 
-/// Reads all certificates in a text.
+/// Parses all certificates in a PEM text.
 pub(crate) fn read_all(text: &str) -> Result<Vec<Given>, Unusable> {
     if text.len() > LONGEST {
         return Err(Unusable::TooLong(text.len()));
@@ -132,12 +132,12 @@ pub(crate) fn read_all(text: &str) -> Result<Vec<Given>, Unusable> {
     if all.is_empty() { Err(Unusable::Missing) } else { Ok(all) }
 }
 
-/// The one that was made last.
+/// Returns the most recently issued certificate.
 pub(crate) fn newest(all: &[Given]) -> Option<&Given> {
     all.iter().max_by_key(|one| one.validity.begin)
 }
 
-/// A certificate as text.
+/// Encodes a certificate as PEM.
 pub(crate) fn pem(der: &CertificateDer<'_>) -> String {
     let lines = EncodeConfig::new().set_line_ending(LineEnding::LF);
     pem::encode_config(&Pem::new("CERTIFICATE", der.as_ref()), lines)
@@ -191,7 +191,7 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// The subject, byte for byte: clients compare it so with the issuer's name in what it has signed.
+/// Returns the subject if it can be reproduced byte for byte, because clients compare issuer names that way.
 fn distinguished_name(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for part in certificate.subject().iter() {
@@ -206,7 +206,7 @@ fn distinguished_name(certificate: &X509Certificate<'_>) -> Option<Distinguished
             _ => return None,
         };
         let kind = DnType::from_oid(&kind);
-        // It holds one of a kind.
+        // `DistinguishedName` holds only one attribute of each type.
         if name.get(&kind).is_some() {
             return None;
         }

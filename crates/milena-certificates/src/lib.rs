@@ -1,5 +1,12 @@
-//! Certificates: an [`Authority`] that signs those of brokers and users, a verdict on those that users bring ([`judge`]), and which
-//! of [`Servers`] are believed. Pure, but for random numbers: the time comes in as seconds since 1970, and all text is PEM.
+//! Issues and validates X.509 certificates.
+//!
+//! - [`Authority`] is a CA that signs broker and user certificates.
+//! - [`validate_server_certificate`] checks user-provided certificates before brokers serve them.
+//! - [`ServerVerifier`] and [`ClientVerifier`] verify TLS peers. They also accept certificates that are
+//!   common with Kafka but that webpki rejects.
+//!
+//! The crate does no I/O apart from generating random numbers. Callers pass the time in seconds since the
+//! Unix epoch, and all text is PEM.
 
 mod authority;
 mod clients;
@@ -18,46 +25,46 @@ pub use pem_text::{NotPem, read_certificates, read_private_key};
 pub use servers::Servers;
 pub use trust::{certified_key, check_client, check_signature_12, check_signature_13, clearer, is_authority};
 
-/// Why a certificate could not be made.
+/// An error while creating a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A name that no certificate can have.
+    /// The name is not valid in a certificate.
     #[error(
-        "\"{0}\" can stand in no certificate: a host name, perhaps with *. before it, or an IP address can"
+        "invalid certificate name \"{0}\": expected a host name, optionally prefixed with *., or an IP address"
     )]
     Name(String),
-    /// What is there of the authority is none.
-    #[error("the authority cannot sign: {0}")]
+    /// The CA's certificate or key is invalid.
+    #[error("the CA cannot sign certificates: {0}")]
     Authority(String),
-    /// The library that makes certificates refuses.
-    #[error("a certificate could not be made: {0}")]
+    /// `rcgen` failed to generate the certificate.
+    #[error("failed to create a certificate: {0}")]
     Making(#[from] rcgen::Error),
 }
 
-/// How long a certificate is good for, in seconds since 1970.
+/// A certificate's validity period, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// From when.
+    /// Start of the period (`notBefore`).
     pub begin: i64,
-    /// Until when.
+    /// End of the period (`notAfter`).
     pub end: i64,
 }
 
 impl Validity {
-    /// When it is to be renewed: after two thirds of its time, while there is plenty left to put right what stands in the way.
+    /// Returns the renewal time: two thirds into the period, which leaves time to fix a failing renewal.
     #[must_use]
     pub fn renewal(self) -> i64 {
         self.begin.saturating_add(self.end.saturating_sub(self.begin) / 3 * 2)
     }
 
-    /// The day on which it ends, for people: `2027-12-22`.
+    /// Returns the expiration date for display, such as `2027-12-22`.
     #[must_use]
     pub fn last_day(self) -> String {
         day(self.end)
     }
 }
 
-/// A day as people write it, or the seconds where no calendar has it.
+/// Formats a timestamp as an ISO date, or as a number if it is out of range.
 fn day(seconds: i64) -> String {
     time::OffsetDateTime::from_unix_timestamp(seconds)
         .map_or_else(|_| seconds.to_string(), |time| time.date().to_string())

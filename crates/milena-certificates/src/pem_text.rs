@@ -1,5 +1,5 @@
-//! PEM as people save and send it: in lines or in one, with other text around it. Why it cannot be read is said without a word of
-//! it, for there may be a key.
+//! A lenient PEM parser that accepts any line breaks and ignores surrounding text. Errors never quote the
+//! input, because it may contain a private key.
 
 use std::iter;
 
@@ -9,48 +9,48 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 const CERTIFICATE: &str = "certificate";
 const PRIVATE_KEY: &str = "private key";
 
-/// Why a text of PEM cannot be used.
+/// An error while parsing PEM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotPem {
-    /// It has no such section.
-    #[error("there is no {0} in it: it has to be PEM, between lines of -----BEGIN and -----END")]
+    /// The text has no section of the required type.
+    #[error("no {0} found: expected PEM with -----BEGIN and -----END lines")]
     Missing(&'static str),
-    /// A section has no end, or something else in it.
-    #[error("the {0} cannot be read: between -----BEGIN and -----END there has to be base64 alone")]
+    /// A section is unterminated or is not valid base64.
+    #[error("the {0} is malformed: expected only base64 between the -----BEGIN and -----END lines")]
     Damaged(&'static str),
-    /// A key that a password protects.
-    #[error("the private key has a password: `openssl pkey -in FILE` takes it away")]
+    /// The private key is password-protected.
+    #[error("the private key is encrypted: decrypt it with `openssl pkey -in FILE`")]
     Encrypted,
 }
 
-/// All certificates in a text.
+/// Returns all certificates in a PEM text.
 ///
 /// # Errors
-/// It has none, or one that cannot be read.
+/// Fails if there is no certificate or if any is malformed.
 pub fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, NotPem> {
     let all: Option<Vec<_>> = certificates(text).into_iter().collect();
     let all = all.ok_or(NotPem::Damaged(CERTIFICATE))?;
     if all.is_empty() { Err(NotPem::Missing(CERTIFICATE)) } else { Ok(all) }
 }
 
-/// The same, with nothing in the place of one that cannot be read.
+/// Returns all certificates in a PEM text, with `None` for each malformed section.
 pub(crate) fn certificates(text: &[u8]) -> Vec<Option<CertificateDer<'static>>> {
     let text = letters(text);
     let sections = sections(&text).filter(|(label, _)| matches!(*label, "CERTIFICATE" | "X509 CERTIFICATE"));
     sections.map(|(_, body)| body.and_then(bytes).map(Into::into)).collect()
 }
 
-/// The first private key in a text.
+/// Returns the first private key in a PEM text.
 ///
 /// # Errors
-/// It has none that can be read.
+/// Fails if the key is missing, malformed or encrypted.
 pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
     let text = letters(text);
     let (label, body) = sections(&text)
         .find(|(label, _)| label.ends_with("PRIVATE KEY"))
         .ok_or(NotPem::Missing(PRIVATE_KEY))?;
     let body = body.ok_or(NotPem::Damaged(PRIVATE_KEY))?;
-    // The older way to say so is a line before the key.
+    // The legacy format marks encryption with a header line inside the section.
     if label.starts_with("ENCRYPTED") || body.contains("ENCRYPTED") {
         return Err(NotPem::Encrypted);
     }
@@ -62,12 +62,13 @@ pub fn read_private_key(text: &[u8]) -> Result<PrivateKeyDer<'static>, NotPem> {
     }
 }
 
-/// PEM is ASCII. So what is left of UTF-16, as shells of Windows write it, is the same text.
+/// Drops NUL and non-ASCII bytes. Because PEM is ASCII, this also decodes the UTF-16 that Windows shells
+/// write.
 fn letters(text: &[u8]) -> String {
     text.iter().filter(|byte| (1..128).contains(*byte)).copied().map(char::from).collect()
 }
 
-/// Each section's label, and what is in it; nothing where it has no end.
+/// Returns each section's label and body. The body is `None` if the section is unterminated.
 fn sections(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
     let mut rest = text;
     iter::from_fn(move || {
@@ -79,7 +80,7 @@ fn sections(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
     })
 }
 
-/// What base64 says, wherever its lines end. Where a shell or a file of JSON has passed it on, they may end in the letters `\n`.
+/// Decodes base64, ignoring line breaks. These may be a literal `\n` if the text passed through a shell or JSON.
 fn bytes(body: &str) -> Option<Vec<u8>> {
     let body = body.replace("\\r", "").replace("\\n", "\n");
     let letters: String = body.split_ascii_whitespace().collect();

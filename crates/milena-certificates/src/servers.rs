@@ -1,4 +1,5 @@
-//! Which certificates of servers are believed: those that webpki takes, and some that Kafka's clients take besides.
+//! Verifies server certificates. Accepts everything that webpki accepts, and some more that Kafka clients
+//! accept.
 
 use std::sync::Arc;
 
@@ -13,21 +14,22 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::trust::{check_client, check_signature_12, check_signature_13, clearer};
 
-/// Checks the certificates of servers.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub struct Servers {
     webpki: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
-    /// Whether a certificate is good for any host.
+    /// Whether host name verification is disabled.
     any_host: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Servers {
-    /// Believes what these certificates have signed, and themselves. What of them cannot be read is as if it were not there.
+    /// Creates a verifier that trusts these certificates and those that they signed. Malformed certificates
+    /// are ignored.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if there is no usable certificate.
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Servers, VerifierBuilderError> {
         let provider = Arc::new(default_provider());
         let algorithms = provider.signature_verification_algorithms;
@@ -37,7 +39,7 @@ impl Servers {
         Ok(Servers { webpki, trusted, any_host: false, algorithms })
     }
 
-    /// Takes a certificate for any host, as Kafka does with an empty `ssl.endpoint.identification.algorithm`.
+    /// Disables host name verification, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
     #[must_use]
     pub fn of_any_host(self) -> Servers {
         Servers { any_host: true, ..self }
@@ -49,7 +51,7 @@ impl Servers {
         }
         match ParsedCertificate::try_from(shown) {
             Ok(parsed) => verify_server_name(&parsed, name),
-            // Of version 1: it can have no other names.
+            // This is an X.509 v1 certificate, which cannot have subject alternative names.
             Err(_) => {
                 let (expected, presented) = (name.to_owned(), Vec::new());
                 Err(CertificateError::NotValidForNameContext { expected, presented }.into())
@@ -72,7 +74,7 @@ impl ServerCertVerifier for Servers {
             Ok(verified) => return Ok(verified),
             Err(refused) => refused,
         };
-        // The name is looked at last, so that all else was right.
+        // webpki checks the name last, so a name error means that all other checks passed.
         if !matches!(refused, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) {
             let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
             if let Err(why) = check_client(shown, &self.trusted, seconds) {
@@ -105,8 +107,8 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-/// Whether a host is the common name of a certificate that names no host otherwise: those of version 1 cannot, and `keytool` does not
-/// unless it is told to.
+/// Returns whether the certificate has no DNS subject alternative name and its common name matches the host.
+/// X.509 v1 certificates cannot have alternative names, and `keytool` adds none by default.
 fn is_common_name(shown: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let (ServerName::DnsName(host), Ok((_, certificate))) = (name, X509Certificate::from_der(shown)) else {
         return false;
@@ -144,7 +146,7 @@ mod tests {
         Servers::new(trusted.iter().copied().cloned().collect()).unwrap()
     }
 
-    /// As `openssl req -x509` makes one: it says that it is an authority.
+    /// Creates a self-signed certificate. Those from `openssl req -x509` have the CA flag set.
     fn self_signed(name: &str, is_ca: IsCa) -> CertificateDer<'static> {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.is_ca = is_ca;
@@ -194,6 +196,6 @@ mod tests {
         assert!(takes("kafka-0.example.org", &["10.0.0.1"], "kafka-0.example.org"));
         assert!(!takes("kafka-0.example.org", &["kafka-1.example.org"], "kafka-0.example.org"));
         assert!(!takes("*.org", &[], "example.org") && !takes("*.example.org", &[], "a.b.example.org"));
-        assert!(!takes("10.0.0.1", &[], "10.0.0.1"), "an address is no host name");
+        assert!(!takes("10.0.0.1", &[], "10.0.0.1"), "an IP address does not match the common name");
     }
 }

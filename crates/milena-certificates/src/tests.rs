@@ -1,4 +1,4 @@
-//! Certificates as brokers and clients would take them.
+//! Tests certificates with the verifiers that brokers and clients use.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ fn at(now: i64) -> UnixTime {
     UnixTime::since_unix_epoch(std::time::Duration::from_secs(now.try_into().unwrap()))
 }
 
-/// What a client that trusts `authorities` says of a server by that name.
+/// Verifies a server certificate for `name` like a client that trusts `authorities`.
 fn visit(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
@@ -46,7 +46,7 @@ fn visit(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), 
     verifier.verify_server_cert(&der, &[], &name, &[], at(now)).map(|_| ())
 }
 
-/// What a broker that trusts `authorities` says of a client.
+/// Verifies a client certificate like a broker that trusts `authorities`.
 fn admit(authorities: &str, shown: &Issued) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
@@ -68,7 +68,7 @@ fn clients_take_a_broker_by_its_names_alone() {
     let other = Authority::generate("demo", NOW).unwrap();
     assert!(
         visit(other.certificates(), &shown, "demo-bootstrap", NOW).is_err(),
-        "of the same name, not the same"
+        "a different CA with the same name is not trusted"
     );
     let given = judge(&shown.certificate, &shown.key, NOW).unwrap();
     assert!(authority.has_signed(&given) && !other.has_signed(&given));
@@ -103,7 +103,7 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
             visit(trusted, shown, "a", later).unwrap();
         }
     }
-    // A file that was read again is the same authority; what has ended is no longer in it.
+    // A reloaded CA can be renewed again, which drops the expired certificate.
     let read = Authority::read(new.certificates(), new.key()).unwrap();
     let last = read.renew(later + 8 * YEAR).unwrap().unwrap();
     assert_eq!(read_all(last.certificates()).unwrap().len(), 2);
@@ -113,7 +113,8 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
     assert!(Authority::read(new.certificates(), strange.key()).is_err());
 }
 
-/// As cert-manager hands out an intermediate authority: with the one above it, which here is the newer of the two.
+/// cert-manager delivers an intermediate CA together with its parent. Here the parent is the newer
+/// certificate.
 #[test]
 fn what_an_authoritys_parents_have_signed_lets_nobody_in() {
     let authority = |begin: i64| {
@@ -160,7 +161,8 @@ fn what_cannot_be_served_says_why() {
     assert_eq!(shown.validity.renewal(), shown.validity.begin + (YEAR + 3600) / 3 * 2);
 }
 
-/// Of version 1, as `openssl x509 -req -CA … -CAkey …` of OpenSSL 3.0 makes them without `-extfile`: ten years from 2026 on.
+/// X.509 v1 test data, from `openssl x509 -req -CA … -CAkey …` in OpenSSL 3.0 without `-extfile`. Valid for
+/// 10 years from 2026.
 const OF_VERSION_1: &str = include_str!("tests/version-1.pem");
 
 #[test]
@@ -174,14 +176,14 @@ fn clients_may_have_certificates_of_version_1_and_such_as_are_trusted_themselves
     assert_eq!(check(&alice, &trusted, NOW), Ok(()));
     assert_eq!(check(&alice, &trusted, NOW - YEAR), Err(CertificateError::NotValidYet));
     assert_eq!(check(&alice, &trusted, NOW + 11 * YEAR), Err(CertificateError::Expired));
-    // The other one has the same name, not the same key.
+    // `other` has the same name as the CA but a different key.
     assert_eq!(check(&alice, &[other], NOW), Err(CertificateError::UnknownIssuer));
     assert_eq!(check(&authority, &[], NOW), Err(CertificateError::UnknownIssuer));
     assert_eq!(check(&authority, std::slice::from_ref(&authority), NOW), Ok(()));
     let mut damaged = alice.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(check(&damaged.into(), &trusted, NOW), Err(CertificateError::UnknownIssuer));
-    // What webpki reads is for webpki to judge.
+    // CA-signed v3 certificates are left to webpki.
     let newer = Authority::generate("demo", NOW).unwrap();
     let bob = pem(&newer.sign_user("bob", NOW).unwrap().certificate);
     assert_eq!(check(&bob[0], &pem(newer.certificates()), NOW), Err(CertificateError::UnknownIssuer));

@@ -1,5 +1,5 @@
-//! Certificates that webpki does not take, and that Kafka's users have: of version 1, as `openssl x509 -req` makes them, and such as
-//! are trusted themselves, not by an authority.
+//! Supports certificates that Kafka users have but webpki rejects: X.509 v1 certificates, as created by
+//! `openssl x509 -req`, and certificates that are trusted directly rather than through a CA.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::ring::sign::any_supported_type;
@@ -14,22 +14,22 @@ use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::X509Version;
 
-/// The public key of a certificate; none where it cannot be read.
+/// Returns a certificate's public key, or `None` if the certificate is malformed.
 fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(certificate.public_key().raw.to_vec().into())
 }
 
-/// Whether a private key is that of a certificate.
+/// Returns whether a private key matches a certificate.
 pub(crate) fn is_key_of(key: &dyn SigningKey, certificate: &[u8]) -> bool {
     key.public_key().is_some_and(|own| public_key(certificate).as_ref() == Some(&own))
 }
 
-/// A certificate, with those between it and the authority's, and its key, to be shown. What rustls does itself refuses those of
-/// version 1.
+/// Pairs a certificate chain with its private key for use in handshakes. Unlike the rustls equivalent, this
+/// accepts X.509 v1 certificates.
 ///
 /// # Errors
-/// The key cannot be used, or is that of another certificate.
+/// Fails if the key is unsupported or does not match the first certificate.
 pub fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -41,14 +41,15 @@ pub fn certified_key(
     Ok(SingleCertAndKey::from(CertifiedKey::new(chain, key)))
 }
 
-/// Whether whoever trusts a certificate trusts what its key has signed, too. Of version 1 an authority does not say that it is one.
+/// Returns whether a trusted certificate may act as a CA. X.509 v1 has no CA flag, so every v1 certificate
+/// may.
 #[must_use]
 pub fn is_authority(certificate: &[u8]) -> bool {
     X509Certificate::from_der(certificate)
         .is_ok_and(|(_, certificate)| certificate.is_ca() || certificate.version() == X509Version::V1)
 }
 
-/// Whether the key of one certificate has signed the other.
+/// Returns whether `signer` issued and signed `signed`.
 pub(crate) fn has_signed(signer: &[u8], signed: &[u8]) -> bool {
     let read = |der| X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate);
     let (Some(signer), Some(signed)) = (read(signer), read(signed)) else { return false };
@@ -56,10 +57,11 @@ pub(crate) fn has_signed(signer: &[u8], signed: &[u8]) -> bool {
         && signed.verify_signature(Some(signer.public_key())).is_ok()
 }
 
-/// Checks a certificate of one of these kinds. `now`: seconds since 1970.
+/// Verifies a certificate that is directly trusted, or is X.509 v1 and signed by a trusted CA. `now` is in
+/// seconds since the Unix epoch.
 ///
 /// # Errors
-/// Why it is not taken.
+/// Returns the reason the certificate is rejected.
 pub fn check_client(
     shown: &CertificateDer<'_>,
     trusted: &[CertificateDer<'_>],
@@ -93,8 +95,8 @@ pub fn check_client(
     Err(CertificateError::UnknownIssuer)
 }
 
-/// The one of two reasons that people understand. Webpki says of such certificates only that it does not read them, and of another
-/// authority of the same name that the signature is wrong.
+/// Returns the more helpful of two verification errors. webpki only reports that it cannot parse a v1
+/// certificate, and reports a bad signature when a different CA has the same name.
 #[must_use]
 pub fn clearer(webpki: Option<Error>, own: CertificateError) -> Error {
     match webpki {
@@ -106,10 +108,10 @@ pub fn clearer(webpki: Option<Error>, own: CertificateError) -> Error {
     }
 }
 
-/// Checks in TLS 1.2 that the other side has the key of the certificate that it shows.
+/// Verifies a TLS 1.2 handshake signature, which proves that the peer holds the key of its certificate.
 ///
 /// # Errors
-/// It has not.
+/// Fails if the signature is invalid.
 pub fn check_signature_12(
     message: &[u8],
     shown: &CertificateDer<'_>,
@@ -120,10 +122,10 @@ pub fn check_signature_12(
         .or_else(|refused| check_by_key(message, shown, signature, algorithms, refused))
 }
 
-/// The same in TLS 1.3.
+/// Verifies a TLS 1.3 handshake signature, which proves that the peer holds the key of its certificate.
 ///
 /// # Errors
-/// It has not.
+/// Fails if the signature is invalid.
 pub fn check_signature_13(
     message: &[u8],
     shown: &CertificateDer<'_>,
@@ -134,7 +136,7 @@ pub fn check_signature_13(
         .or_else(|refused| check_by_key(message, shown, signature, algorithms, refused))
 }
 
-/// For a certificate that webpki does not read.
+/// Verifies a signature with the raw public key, for certificates that webpki cannot parse.
 fn check_by_key(
     message: &[u8],
     shown: &CertificateDer<'_>,

@@ -1,8 +1,12 @@
-//! Milena's objects from Strimzi's, from a `server.properties`, and from MirrorMaker's settings.
+//! Converts Strimzi resources, `server.properties` files and MirrorMaker 2 configuration to Milena custom
+//! resources. The entry point is [`convert`]. The crate does no I/O.
 //!
-//! Files are read into trees that know their lines. Conversions take from them what has a counterpart, and whatever none took
-//! becomes a [`Note`]. What cannot be carried over never opens anything: a listener goes with its login, and a user's rights go
-//! with a rule that denies. Nothing here does I/O.
+//! Each [`Input`] is parsed into a tree that records line numbers. The converters consume the fields that
+//! have a Milena equivalent. Two invariants hold:
+//!
+//! - No field is dropped silently: every field that is not consumed produces a [`Note`].
+//! - Dropping a field never widens access. A listener whose authentication is unsupported is dropped
+//!   entirely, and a user with an invalid deny rule loses all ACLs.
 
 mod listeners;
 mod mirror;
@@ -30,51 +34,52 @@ use read::Document;
 use secrets::Secrets;
 use tree::Field;
 
-/// The KafkaCluster's name where nothing gives it one.
+/// Default name of the KafkaCluster.
 const USUAL_CLUSTER: &str = "kafka-milena";
-/// The same of a KafkaMirror.
+/// Default name of the KafkaMirror.
 const USUAL_MIRROR: &str = "old-kafka";
 const MAX_CLUSTER_NAME: usize = 48;
 
-/// A file.
+/// An input file.
 #[derive(Clone)]
 pub struct Input {
-    /// What notes call it.
+    /// The file name to show in notes.
     pub name: String,
-    /// What is in it, in any usual encoding.
+    /// The file content, in any common text encoding.
     pub bytes: Vec<u8>,
 }
 
-/// What people say beside the files.
+/// Conversion options.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// The KafkaCluster's name.
+    /// The name of the KafkaCluster.
     pub cluster: Option<String>,
-    /// The namespace of all objects.
+    /// The namespace of all generated resources.
     pub namespace: Option<String>,
-    /// Where the mirror reaches the source.
+    /// The bootstrap address of the mirror's source cluster.
     pub source: Option<String>,
-    /// Settings of a client that reaches the source, and may read all of it. Later ones go before earlier ones.
+    /// Client config files with which the mirror can read the whole source cluster. Later files take
+    /// precedence.
     pub client: Vec<Input>,
-    /// The KafkaUser of Strimzi as which the mirror logs in.
+    /// The Strimzi KafkaUser that the mirror authenticates as.
     pub login: Option<String>,
-    /// Gives the certificates and keys that a client's settings name by their paths.
+    /// Reads the certificate and key files that a client config refers to.
     pub read_file: Option<ReadFile>,
 }
 
-/// The content of the file at a path, if it can be read.
+/// A function that returns the content of a file, or `None` if it cannot be read.
 pub type ReadFile = fn(&str) -> Option<Vec<u8>>;
 
-/// What became of the files.
+/// The result of a conversion.
 #[derive(Debug)]
 pub struct Converted {
-    /// Objects for `kubectl apply`, each behind those that it names.
+    /// Resources for `kubectl apply`. Each comes after the resources that it refers to.
     pub objects: Vec<Value>,
-    /// What was left out, and what else people have to know, in the order of the files.
+    /// Notes about dropped or changed fields, in input order.
     pub notes: Vec<Note>,
 }
 
-/// Why nothing is converted, with file and line where there is one.
+/// An error that stops the conversion. The message includes the file and line if known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreadable(String);
 
@@ -86,20 +91,20 @@ impl fmt::Display for Unreadable {
 
 impl std::error::Error for Unreadable {}
 
-/// A conversion under way.
+/// The state of a conversion in progress.
 struct Conversion<'a> {
     options: &'a Options,
-    /// What [`Options::client`] says.
+    /// The parsed entries of [`Options::client`].
     client: Vec<(&'a str, Field<'a>)>,
     secrets: Secrets<'a>,
     objects: Vec<Value>,
     mirrors: Vec<Value>,
 }
 
-/// Converts files together: objects in one may name those in another.
+/// Converts all files together, because resources in one file may refer to resources in another.
 ///
 /// # Errors
-/// A file is neither YAML nor properties, or the options do not fit the files.
+/// Fails if a file is neither YAML nor properties, or if the options are invalid for these files.
 pub fn convert(inputs: &[Input], options: &Options) -> Result<Converted, Unreadable> {
     check(options)?;
     let (documents, client) = (read_all(inputs)?, read_all(&options.client)?);
@@ -133,8 +138,8 @@ fn check(options: &Options) -> Result<(), Unreadable> {
     match &options.cluster {
         Some(name) if *name != label(name, MAX_CLUSTER_NAME) || name.ends_with("-bootstrap") => {
             Err(Unreadable(format!(
-                "no KafkaCluster can be called {name}: up to {MAX_CLUSTER_NAME} lower-case letters, digits and hyphens, with a \
-             letter first and no -bootstrap last"
+                "invalid KafkaCluster name {name}: use at most {MAX_CLUSTER_NAME} lowercase letters, digits and hyphens, start \
+                 with a letter, and do not end with -bootstrap"
             )))
         }
         _ => Ok(()),
@@ -142,30 +147,32 @@ fn check(options: &Options) -> Result<(), Unreadable> {
 }
 
 impl<'a> Conversion<'a> {
-    /// The KafkaCluster that the options name, else this one.
+    /// Returns the target KafkaCluster. The options override `name` and `namespace`.
     fn target(&self, name: String, namespace: Option<&'a str>) -> Target<'a> {
         let Options { cluster, namespace: wanted, .. } = self.options;
         Target { name: cluster.clone().unwrap_or(name), namespace: wanted.as_deref().or(namespace) }
     }
 
-    /// For a source of which only the address is known, as of a cloud's Kafka.
+    /// Adds a mirror for a source of which only the address is known, such as a managed Kafka service.
     fn add_mirror_alone(&mut self) -> Result<(), Unreadable> {
         let of_others = self.objects.iter().find_map(|object| object.pointer("/spec/cluster")?.as_str());
         let cluster = self.target(of_others.unwrap_or(USUAL_CLUSTER).to_owned(), None);
         let source = self.told_source(String::new()).unwrap_or_else(|| self.source_at(String::new()));
         if source.address.is_empty() {
-            return Err(Unreadable("nothing says where the source is: --bootstrap-server does".to_owned()));
+            return Err(Unreadable(
+                "the source cluster's address is missing: pass --bootstrap-server".to_owned(),
+            ));
         }
         self.add_mirror(USUAL_MIRROR, &cluster, source, Vec::new());
         Ok(())
     }
 
-    /// A source without TLS or a login, at the address in the options, else at this one.
+    /// Returns a source without TLS or authentication. The options override `address`.
     fn source_at(&self, address: String) -> Source {
         Source { address: self.options.source.clone().unwrap_or(address), ..Source::default() }
     }
 
-    /// The source as the options reach it, where they have a client's settings.
+    /// Returns the source described by the client config in the options, if there is one.
     fn told_source(&self, address: String) -> Option<Source> {
         if self.client.is_empty() {
             return None;

@@ -1,4 +1,4 @@
-//! Listeners as a KafkaCluster takes them, wherever they come from.
+//! Builds a KafkaCluster's listeners, independent of the input format.
 
 use milena_crds::names::{HTTP_PORT, INTERNAL_PORT, KAFKA_PORT};
 use serde_json::{Value, json};
@@ -7,39 +7,40 @@ use crate::{objects::compact, tree::Field};
 
 const MAX_LISTENERS: usize = 16;
 const MAX_NAME: usize = 11;
-/// Ports that brokers have for themselves.
+/// Ports reserved by the brokers.
 const TAKEN_PORTS: [u16; 2] = [INTERNAL_PORT, HTTP_PORT];
-/// Listeners from outside have a port for each broker behind their own.
+/// Allowed listener ports. An external listener also uses the following ports, one per broker.
 const PORTS: std::ops::RangeInclusive<u16> = 1024..=64_000;
-/// Names that Services of a cluster have.
+/// Names reserved for the cluster's Services.
 const TAKEN_NAMES: [&str; 3] = ["bootstrap", "broker", "zookeeper"];
 
-/// A listener as the old cluster has it.
+/// A listener of the source cluster.
 pub struct Listener<'a> {
-    /// Where it is said.
+    /// The input field that defines the listener.
     pub field: Field<'a>,
     pub name: String,
     pub port: u16,
-    /// Our `type`, unless that is `internal`.
+    /// The Milena listener `type`, or `None` for `internal`.
     pub outside: Option<&'static str>,
     pub tls: bool,
-    /// Ours; null for none.
+    /// The Milena `authentication` value, or null for no authentication.
     pub authentication: Value,
     pub configuration: Value,
 }
 
 impl Listener<'_> {
-    /// How clients log in there.
+    /// Returns the authentication type, if any.
     pub fn login(&self) -> Option<&str> {
         self.authentication.get("type")?.as_str()
     }
 }
 
-/// `spec.listeners`. Where none can be carried over it is one that lets nobody in: left out, it would let everybody.
+/// Builds `spec.listeners`. If no listener can be converted, returns a SCRAM listener, because omitting the
+/// field would allow unauthenticated access.
 pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
     if listeners.is_empty() {
         all.remark(
-            "no listener is carried over: the KafkaCluster has one at port 9093 with TLS and passwords",
+            "no listener can be converted; the KafkaCluster gets a listener with TLS and SCRAM on port 9093",
         );
         return vec![
             json!({ "name": "tls", "port": 9093, "tls": true, "authentication": { "type": "scram-sha-512" } }),
@@ -49,8 +50,10 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
     for (index, listener) in listeners.iter().enumerate() {
         let Listener { field, outside, tls, authentication, configuration, .. } = listener;
         if index >= MAX_LISTENERS {
-            field
-                .leave_part(&listener.name, &format!("a KafkaCluster has {MAX_LISTENERS} listeners at most"));
+            field.leave_part(
+                &listener.name,
+                &format!("a KafkaCluster supports at most {MAX_LISTENERS} listeners"),
+            );
             continue;
         }
         let own: String = listener
@@ -70,7 +73,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
         let Some((name, port)) = name.zip(port) else { continue };
         if port != listener.port {
             field.remark(format!(
-                "{} has port {port} here, for it cannot have {}",
+                "{} uses port {port}, because port {} is not available",
                 listener.name, listener.port
             ));
         }
@@ -84,7 +87,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
     converted
 }
 
-/// The authentication by tokens of an issuer; or why it cannot be.
+/// Builds an OAuth `authentication` value, or returns the reason it is unsupported.
 pub fn oauth(
     issuer: Option<&str>,
     keys: Option<&str>,
@@ -94,12 +97,11 @@ pub fn oauth(
     if [issuer, keys].into_iter().flatten().any(|uri| uri.len() > 1024)
         || claim.is_some_and(|name| name.len() > 256)
     {
-        return Err("an address of its issuer, or the name of a claim, is too long");
+        return Err("an issuer URI or the user name claim is too long");
     }
     let [issuer, claim] = [issuer, claim].map(|text| text.filter(|text| !text.is_empty()));
     let keys = keys.filter(|uri| uri.starts_with("https://"));
-    let keys =
-        keys.ok_or("Milena checks tokens by their issuer's keys, and no https:// address of those is given")?;
+    let keys = keys.ok_or("Milena requires an https:// JWKS endpoint to verify tokens")?;
     Ok(compact(json!({
         "type": "oauth",
         "validIssuerUri": issuer,
@@ -109,6 +111,6 @@ pub fn oauth(
     })))
 }
 
-/// What people have to know where tokens were taken for any audience.
+/// Note for listeners that accepted tokens for any audience.
 pub const ANY_AUDIENCE: &str =
-    "tokens that name an audience are taken only if authentication.audience names it, too";
+    "tokens with an aud claim are accepted only if it includes authentication.audience";

@@ -1,4 +1,4 @@
-//! The KafkaMirror, and how it reaches its source.
+//! Builds a KafkaMirror and the connection config for its source cluster.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +11,33 @@ use crate::{
     tree::Field,
 };
 
-/// The user as which a mirror logs in, and its Secret, where the files have none that could.
+/// Default name of the mirror's user and its Secret, if the input has no suitable user.
 pub const USUAL_LOGIN: &str = "milena-mirror";
-pub const RIGHTS: &str = "docs/migrating.md lists the rights that it needs";
+pub const RIGHTS: &str = "docs/migrating.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-/// Keys of a Secret that a mirror reads alike.
+/// Pairs of Secret keys that a mirror treats as equivalent.
 const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.key")];
 
-/// Where a client's setting goes.
+/// Where a client config entry goes in the output.
 #[derive(Clone, Copy)]
 enum Place {
     Address,
-    /// Into `source.config`, if it is one of these words.
+    /// `source.config` under this key, if the value is one of the allowed values.
     Word(&'static str, &'static [&'static str]),
-    /// Into `source.config`.
+    /// `source.config`.
     Config,
-    /// Into the mirror's Secret, under this key.
+    /// The mirror's Secret, under this key.
     Key(&'static str),
-    /// The file that it names does, under these keys.
+    /// The value is a path. The file's content goes into the mirror's Secret under these keys.
     File(&'static [&'static str]),
-    /// Into the key `client.properties` of that Secret.
+    /// The `client.properties` key of the mirror's Secret.
     Properties,
-    /// It follows from the others.
+    /// Dropped, because other entries imply it.
     Nowhere,
 }
 
-/// The settings of Java's clients and of librdkafka that a mirror has use for.
+/// The Java client and librdkafka config keys that a mirror supports.
 const CLIENT_SETTINGS: &[(&str, Place)] = &[
     ("bootstrap.servers metadata.broker.list", Place::Address),
     ("security.protocol", Place::Word("security.protocol", PROTOCOLS)),
@@ -67,19 +67,19 @@ const CLIENT_SETTINGS: &[(&str, Place)] = &[
     ),
 ];
 
-/// How a mirror reaches its source.
+/// The connection config for a mirror's source cluster.
 #[derive(Default)]
 pub struct Source {
     pub address: String,
     pub config: BTreeMap<String, String>,
-    /// Secrets that are there already; a later one goes before an earlier one.
+    /// Names of existing Secrets. Later Secrets take precedence.
     pub secrets: Vec<String>,
-    /// What is printed as the mirror's own Secret.
+    /// The data of the Secret generated for this mirror.
     pub own: Data,
 }
 
 impl Source {
-    /// Says how it speaks.
+    /// Sets `security.protocol` and `sasl.mechanism`.
     pub fn set_protocol(&mut self, tls: bool, mechanism: Option<&str>) {
         let protocol = match (tls, mechanism) {
             (false, None) => return,
@@ -91,8 +91,9 @@ impl Source {
         self.config.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.to_ascii_uppercase())));
     }
 
-    /// Has the mirror read a key of a Secret as `wanted`: a copy where the Secret was read, else the Secret itself. `field` is
-    /// told where that cannot be.
+    /// Provides a Secret key to the mirror under the name `wanted`. Copies the value if the Secret is in the
+    /// input, and references the Secret otherwise. Adds a note to `field` if a reference would have the wrong
+    /// key name.
     pub fn take_key(
         &mut self,
         secrets: &Secrets<'_>,
@@ -102,29 +103,29 @@ impl Source {
     ) {
         if let Some(bytes) = secrets.take(namespace, name, &[key]).and_then(|given| given.data.get(key)) {
             let own = self.own.entry(wanted.to_owned()).or_default();
-            // Authorities add up.
+            // Multiple CA certificates are concatenated.
             own.extend((!own.is_empty()).then_some(b'\n'));
             own.extend(bytes);
             return;
         }
         if key != wanted && !SAME_KEYS.contains(&(wanted, key)) {
             field.remark(format!(
-                "a mirror reads {wanted} of a Secret, not {key}: convert the Secret {name} along with this"
+                "a mirror reads the Secret key {wanted}, not {key}: add the Secret {name} to the input"
             ));
         }
         self.secrets.retain(|known| known != name);
         self.secrets.push(name.to_owned());
     }
 
-    /// Takes what a client's settings say of the way to its cluster.
+    /// Consumes the connection-related entries of a client config.
     pub fn take_client_settings(&mut self, settings: &[(&str, Field<'_>)], read_file: Option<ReadFile>) {
         for (name, field) in settings {
             match place(name) {
                 Some(place) => self.put(name, *field, place, read_file),
                 None if name.starts_with("ssl.") => {
-                    field.leave("certificates and keys are PEM here, without passwords")
+                    field.leave("only unencrypted PEM certificates and keys are supported")
                 }
-                None => field.leave("a mirror has no use for it"),
+                None => field.leave("not used by a mirror"),
             }
         }
     }
@@ -132,8 +133,9 @@ impl Source {
     fn put(&mut self, name: &str, field: Field<'_>, place: Place, read_file: Option<ReadFile>) {
         let Some(value) = field.text() else { return };
         if value.contains("${") && value.ends_with(['}', ';']) {
-            return field
-                .leave("no provider fills in ${…} here: put the value itself into the mirror's Secret");
+            return field.leave(
+                "config providers (${…}) are not supported: put the literal value in the mirror's Secret",
+            );
         }
         match place {
             Place::Address => value.clone_into(&mut self.address),
@@ -147,7 +149,7 @@ impl Source {
                 match read_file.and_then(|read| read(value)).filter(is_pem) {
                     Some(pem) => self.own.extend(keys.iter().map(|key| ((*key).to_owned(), pem.clone()))),
                     None => field.leave(format!(
-                        "it names no file of PEM that can be read here: put PEM as {} into a Secret, and name that in \
+                        "not a readable PEM file: store the PEM as {} in a Secret and add that Secret to \
                          source.secrets",
                         keys.join(" and ")
                     )),
@@ -158,14 +160,14 @@ impl Source {
         }
     }
 
-    /// Adds a setting that nobody is to see.
+    /// Adds a sensitive config entry to the mirror's Secret.
     pub fn add_property(&mut self, name: &str, value: &str) {
         let line = format!("{name}={}\n", value.replace('\\', "\\\\").replace('\n', "\\n"));
         self.own.entry("client.properties".to_owned()).or_default().extend(line.into_bytes());
     }
 }
 
-/// Namespace and name of a Secret, and one of its keys.
+/// A Secret's namespace and name, and one of its keys.
 pub type SecretKey<'a> = (Option<&'a str>, &'a str, &'a str);
 
 fn place(name: &str) -> Option<Place> {
@@ -173,13 +175,14 @@ fn place(name: &str) -> Option<Place> {
     found.map(|(_, place)| *place)
 }
 
-/// Whether a client's setting is about the way to its cluster.
+/// Returns whether a client config key is about connecting to the cluster.
 pub fn is_client_setting(name: &str) -> bool {
     place(name).is_some() || name.starts_with("ssl.")
 }
 
 impl<'a> Conversion<'a> {
-    /// Prints a KafkaMirror. `patterns`: `topics` and `groups`, where they are not all.
+    /// Adds a KafkaMirror to the output. `patterns` holds `topics` and `groups`, unless they match
+    /// everything.
     pub(crate) fn add_mirror(
         &mut self,
         name: &str,
@@ -205,7 +208,7 @@ impl<'a> Conversion<'a> {
             json!({ "bootstrapServers": source.address, "config": source.config, "secrets": source.secrets });
         let spec = json!({ "cluster": cluster.name, "source": compact(reached), "serving": "Source" });
         let mut mirror = cluster.object("KafkaMirror", &name, spec);
-        // An empty list takes no name, whereas none takes all.
+        // Keep empty lists: an empty list matches nothing, but an absent field matches everything.
         if let Some(spec) = mirror.get_mut("spec").and_then(Value::as_object_mut) {
             spec.extend(patterns.into_iter().map(|(field, patterns)| (field.to_owned(), patterns.into())));
         }

@@ -1,4 +1,4 @@
-//! What people are told of the lines that were read.
+//! Collects the notes that tell the user which input fields were dropped or changed.
 
 use std::fmt;
 
@@ -7,18 +7,19 @@ use crate::{
     tree::{Content, Field, Node, Visit},
 };
 
-/// Something about one line.
+/// A message about one line of the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// The file.
+    /// The file name.
     pub file: String,
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The field or setting, or the object as `Kind/name`.
+    /// The field path or config key, or `Kind/name` for a whole resource.
     pub field: String,
-    /// Whether it, or the part that the text names, is not carried over. Otherwise it is, and there is something to know.
+    /// Whether the field, or the part of it that `text` names, was dropped. If false, the note is
+    /// informational.
     pub is_left_out: bool,
-    /// Why, or what there is to know.
+    /// The reason or explanation.
     pub text: String,
 }
 
@@ -31,49 +32,52 @@ impl fmt::Display for Note {
     }
 }
 
-/// Why fields are left out that no conversion takes, by their names.
+/// Reasons for dropping unconsumed fields, by space-separated field names.
 const REASONS: &[(&str, &str)] = &[
-    ("version metadataVersion", "Milena has one version, which serves clients of every age"),
+    ("version metadataVersion", "Milena has no Kafka version to select; it supports old and new clients"),
     ("image brokerRackInitImage clientRackInitImage", "brokers run Milena's own image"),
-    ("zookeeper", "Milena needs no ZooKeeper"),
-    ("entityOperator topicOperator userOperator", "Milena's operator looks after topics and users itself"),
-    ("cruiseControl", "Milena's operator balances brokers by load itself: see spec.balance"),
+    ("zookeeper", "Milena does not use ZooKeeper"),
+    ("entityOperator topicOperator userOperator", "the Milena operator manages topics and users"),
+    ("cruiseControl", "the Milena operator has built-in load balancing: see spec.balance"),
     (
         "kafkaExporter metrics metricsConfig jmxOptions jmxTrans enableMetrics",
-        "brokers serve metrics for Prometheus at port 9404",
+        "brokers serve Prometheus metrics on port 9404",
     ),
-    ("jvmOptions", "there is no JVM"),
-    ("env", "variables are for Strimzi's image; spec.pod.env takes any that you need"),
-    ("logging", "the chart's value broker.log.level and `milena log-levels` say what is logged"),
-    ("livenessProbe readinessProbe terminationGracePeriodSeconds", "the operator sets this itself"),
-    ("podDisruptionBudget", "the operator keeps a budget by what partitions can spare"),
-    ("maintenanceTimeWindows", "spec.upgrade.windows takes days and hours, not cron's expressions"),
+    ("jvmOptions", "Milena does not run on a JVM"),
+    ("env", "these variables are for Strimzi's image; set any that you still need in spec.pod.env"),
+    ("logging", "set log levels with the Helm value broker.log.level or `milena log-levels`"),
+    ("livenessProbe readinessProbe terminationGracePeriodSeconds", "managed by the operator"),
+    ("podDisruptionBudget", "the operator manages a PodDisruptionBudget based on partition health"),
     (
-        "networkPolicyPeers",
-        "the chart's value networkPolicy.clients says which pods may connect; until it is set all may",
+        "maintenanceTimeWindows",
+        "use spec.upgrade.windows, which takes days and hours instead of cron expressions",
     ),
+    ("networkPolicyPeers", "use the Helm value networkPolicy.clients; until it is set, all pods can connect"),
     (
         "tieredStorage",
-        "Strimzi's is a Java class, which cannot be loaded here; the mirror brings records of all tiers",
+        "Strimzi's plugin is a Java class, which Milena cannot load; the mirror copies records from all tiers",
     ),
-    ("kraftMetadata", "there is no metadata log"),
-    ("selector overrides volumeAttributesClass", "volumes are chosen by their size and one storage class"),
+    ("kraftMetadata", "Milena has no metadata log"),
+    (
+        "selector overrides volumeAttributesClass",
+        "volumes are configured only by size and a single storage class",
+    ),
     (
         "clusterCa clientsCa validityDays renewalDays",
-        "Milena's operator renews certificates at times of its own",
+        "the Milena operator renews certificates on its own schedule",
     ),
     (
         "brokers nodePort loadBalancerIP externalIPs hostTemplate advertisedHostTemplate advertisedPortTemplate",
-        "Strimzi's brokers have these addresses while both run: give the listener others",
+        "Strimzi's brokers use these addresses while both clusters run: give the listener different addresses",
     ),
     (
         "maxConnections maxConnectionCreationRate",
-        "max.connections in spec.config limits all listeners together",
+        "use max.connections in spec.config, which limits all listeners together",
     ),
-    ("tracing", "a mirror is no client that could be traced"),
+    ("tracing", "mirrors do not support client tracing"),
 ];
 
-/// The notes of a document, by their lines.
+/// Returns a document's notes, sorted by line.
 pub fn of(document: &Document<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     let name = match (document.is_properties, &document.root.content) {
@@ -117,5 +121,5 @@ fn collect(node: &Node, path: &str, tell: &mut dyn FnMut(&Node, &str, bool, Stri
 fn reason(path: &str) -> &'static str {
     let name = path.rsplit('.').next().filter(|_| path.starts_with("spec.")).unwrap_or_default();
     let found = REASONS.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
-    found.map_or("Milena has no counterpart of it", |(_, why)| why)
+    found.map_or("Milena has no equivalent", |(_, why)| why)
 }

@@ -1,16 +1,16 @@
-//! What all printed objects have: a head, a name that Kubernetes takes, and no empty fields.
+//! Helpers for generated resources: type and object metadata, valid names, and removal of empty fields.
 
 use milena_crds::{GROUP, VERSION, names};
 use serde_json::{Value, json};
 
-/// What is put behind names that Strimzi has, too: both run in one namespace for a while.
+/// Suffix that avoids name clashes with Strimzi, which shares the namespace during a migration.
 pub const SUFFIX: &str = "-milena";
-/// Longest name of a KafkaCluster that leaves room for that of a pool.
+/// Maximum length of a KafkaCluster name that leaves space for a pool name.
 const MAX_CLUSTER_NAME: usize = 40;
-/// Longest name of other objects that leaves room for what is put behind it.
+/// Maximum length of other resource names that leaves space for suffixes.
 const MAX_OBJECT_NAME: usize = 230;
 
-/// A KafkaCluster, for the objects that belong to it.
+/// The KafkaCluster that generated resources belong to.
 #[derive(Clone, Debug)]
 pub struct Target<'a> {
     pub name: String,
@@ -18,14 +18,14 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// One of our objects beside it.
+    /// Builds a Milena resource in the cluster's namespace.
     pub fn object(&self, kind: &str, name: &str, spec: Value) -> Value {
         let metadata = compact(json!({ "name": name, "namespace": self.namespace }));
         json!({ "apiVersion": format!("{GROUP}/{VERSION}"), "kind": kind, "metadata": metadata, "spec": compact(spec) })
     }
 }
 
-/// An object without its fields that are null or empty.
+/// Removes the null and empty fields of a JSON object.
 pub fn compact(mut value: Value) -> Value {
     if let Some(fields) = value.as_object_mut() {
         fields.retain(|_, field| !is_empty(field));
@@ -48,12 +48,12 @@ pub fn set(object: Option<&mut Value>, name: &str, value: Value) {
     }
 }
 
-/// The name of the KafkaCluster that takes the place of Strimzi's Kafka of that name.
+/// Returns the name of the KafkaCluster that replaces a Strimzi Kafka.
 pub fn cluster_name(of_strimzi: &str) -> String {
     label(of_strimzi, MAX_CLUSTER_NAME - SUFFIX.len()) + SUFFIX
 }
 
-/// The nearest name that a Service could have.
+/// Converts a name to a valid DNS label of at most `longest` characters.
 pub fn label(name: &str, longest: usize) -> String {
     let legal = |letter: char| if letter.is_ascii_alphanumeric() { letter.to_ascii_lowercase() } else { '-' };
     let before = if name.starts_with(|first: char| first.is_ascii_alphabetic()) { "" } else { "k" };
@@ -61,9 +61,9 @@ pub fn label(name: &str, longest: usize) -> String {
     label.trim_end_matches('-').to_owned()
 }
 
-/// The name itself where Kubernetes takes it for an object, else one that is derived from it.
+/// Returns the name if it is a valid resource name, and a name derived from it otherwise.
 pub fn object_name(name: &str) -> String {
     let stem: String = name.chars().take(MAX_OBJECT_NAME).collect();
-    // Kafka's topics never have a slash, so this one is derived from the whole.
+    // Topic names cannot contain a slash, so the result is always a derived name, based on the full `name`.
     if stem == name { names::object_name(name) } else { names::object_name_in(name, &stem) }
 }

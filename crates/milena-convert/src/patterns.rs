@@ -1,18 +1,18 @@
-//! MirrorMaker's regular expressions as a mirror's patterns, which know `*` alone.
+//! Converts MirrorMaker regular expressions to mirror patterns, whose only wildcard is `*`.
 
 use std::{iter::Peekable, str::Chars};
 
 use crate::tree::Field;
 
-/// Most patterns that one expression may stand for.
+/// Maximum number of patterns that one regular expression may expand to.
 const MAX_PATTERNS: usize = 100;
 const MAX_NESTING: usize = 8;
 
-/// The patterns for lists of expressions that take names and that leave names out; none where all names are taken.
+/// Converts an include list and an exclude list to patterns. Returns `None` if they match every name.
 pub fn convert(taken: Field<'_>, left_out: Field<'_>) -> Option<Vec<String>> {
     let mut patterns = if taken.is_given() { of_list(taken) } else { vec!["*".to_owned()] };
     let exceptions = of_list(left_out);
-    // Exceptions alone would take all other names.
+    // A list with only exclusions would match all other names.
     if !patterns.is_empty() {
         patterns.extend(exceptions.into_iter().map(|pattern| format!("!{pattern}")));
     }
@@ -28,14 +28,14 @@ fn of_list(field: Field<'_>) -> Vec<String> {
             Some(found) => patterns.extend(found.into_iter().filter(|pattern| !pattern.is_empty())),
             None => field.leave_part(
                 expression,
-                "a mirror's patterns have * for any text and nothing else: list what it stands for",
+                "mirror patterns support only the wildcard *: list the matching names instead",
             ),
         }
     }
     patterns
 }
 
-/// What stands before the next `)`, or the end.
+/// Expands the expression up to the next `)` or the end. Returns `None` for unsupported syntax.
 fn alternatives(letters: &mut Peekable<Chars<'_>>, depth: usize) -> Option<Vec<String>> {
     let (mut done, mut begun) = (Vec::new(), vec![String::new()]);
     while let Some(letter) = letters.next_if(|letter| *letter != ')') {
@@ -54,7 +54,7 @@ fn alternatives(letters: &mut Peekable<Chars<'_>>, depth: usize) -> Option<Vec<S
                 letters.next().map(|_| inner)?
             }
             '[' => class(letters)?,
-            // A dot that is not repeated is nearly always meant as one.
+            // A dot without a quantifier is almost always meant literally.
             '.' => vec![
                 if letters.next_if(|next| matches!(next, '*' | '+')).is_some() { "*" } else { "." }
                     .to_owned(),
@@ -73,7 +73,7 @@ fn alternatives(letters: &mut Peekable<Chars<'_>>, depth: usize) -> Option<Vec<S
     Some(done)
 }
 
-/// The letters between brackets, where they are named one by one.
+/// Expands a character class. Ranges and negation are not supported.
 fn class(letters: &mut Peekable<Chars<'_>>) -> Option<Vec<String>> {
     let mut all = Vec::new();
     loop {

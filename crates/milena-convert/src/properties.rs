@@ -1,4 +1,4 @@
-//! Files of properties: those of Kafka's brokers, and those of MirrorMaker 2.
+//! Converts properties files of Kafka brokers and of MirrorMaker 2.
 
 mod listeners;
 mod mirror_maker;
@@ -9,13 +9,14 @@ use milena_crds::settings::broker_setting;
 use crate::{Conversion, tree::Field};
 
 pub const NO_CONNECT: &str =
-    "a mirror runs in the brokers, and keeps topics, settings, rights and offsets in step itself";
-pub const SAME_NAMES: &str = "topics keep their names and offsets, and no alias is put before a name";
-/// Settings that only a broker's file has, and that are none of Milena's.
+    "not needed: a mirror runs inside the brokers and syncs topics, configs, ACLs and offsets";
+pub const SAME_NAMES: &str =
+    "topics keep their names and offsets; names are not prefixed with the cluster alias";
+/// Config keys that identify a broker's file although they are not Milena configs.
 const OF_BROKERS: &[&str] =
     &["broker.id", "node.id", "process.roles", "log.dirs", "log.dir", "zookeeper.connect", "listeners"];
 
-/// Converts all files. Those of brokers are those of one cluster.
+/// Converts all properties files. All broker files are assumed to belong to one cluster.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let mut brokers = Vec::new();
     for file in files.iter().copied() {
@@ -24,9 +25,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
         if has("clusters") {
             mirror_maker::convert(conversion, file);
         } else if has("bootstrap.servers") || has("metadata.broker.list") {
-            file.leave("these are a client's settings: with --command-config the mirror logs in by them");
+            file.leave("this is a client config: pass it with --command-config to use it for the mirror");
         } else if is_controller {
-            file.leave("these are a controller's settings, and Milena needs no controllers");
+            file.leave("this is a controller config, and Milena has no controller nodes");
         } else if file
             .entries()
             .iter()
@@ -35,14 +36,14 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
             brokers.push(file);
         } else {
             file.leave(
-                "this file has neither objects of Kubernetes, nor settings of a broker or of MirrorMaker 2",
+                "this file contains neither Kubernetes resources nor a broker or MirrorMaker 2 config",
             );
         }
     }
     server::convert(conversion, &brokers);
 }
 
-/// The items of a setting with commas between them.
+/// Splits a comma-separated value.
 fn list(field: Field<'_>) -> Vec<&str> {
     field.text().unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
 }

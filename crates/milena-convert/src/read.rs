@@ -1,4 +1,4 @@
-//! Files as people save them, into trees.
+//! Parses input files into trees, tolerating common encodings and copy-and-paste artifacts.
 
 mod scalar;
 mod yaml;
@@ -13,7 +13,7 @@ use crate::{
     tree::{Content, Field, Node},
 };
 
-/// An object of a file of YAML, or a whole file of properties.
+/// One resource of a YAML file, or a whole properties file.
 pub struct Document<'a> {
     pub file: &'a str,
     pub is_properties: bool,
@@ -26,16 +26,16 @@ impl Document<'_> {
     }
 }
 
-/// The documents of a file.
+/// Parses a file into documents.
 pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     let file = input.name.as_str();
     let unreadable = |(line, why)| Unreadable(format!("{file}:{line}: {why}"));
-    // Files that were joined have byte order marks within, and old programs of Windows leave a mark at the end.
+    // Concatenated files contain byte order marks in the middle, and old Windows programs append Ctrl-Z.
     let text =
         Properties::decode(&input.bytes).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
     let text = text.trim_end_matches(['\0', '\u{1a}']);
     if text.contains('\0') {
-        return Err(Unreadable(format!("{file}: this is no text; YAML, JSON and properties are read")));
+        return Err(Unreadable(format!("{file}: not a text file; expected YAML, JSON or properties")));
     }
     if is_yaml(file, text) {
         let objects = yaml::objects(text).map_err(unreadable)?;
@@ -43,7 +43,7 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     }
     let lines = Properties::lines(text).map_err(unreadable)?;
     let field = |(line, name, value): (usize, String, String)| {
-        // Quotes come from files for shells. Of a password they may be a part.
+        // Strip the quotes that shell-style files have, except from passwords, which may contain them.
         let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         let value =
             inner.filter(|_| !name.ends_with("password") && !name.ends_with("secret")).unwrap_or(&value);
@@ -56,7 +56,8 @@ pub fn documents(input: &Input) -> Result<Vec<Document<'_>>, Unreadable> {
     Ok(vec![Document { file, is_properties: true, root: map(first, fields) }])
 }
 
-/// By what it says, for standard input has no name, and copies have any.
+/// Detects YAML and JSON by content as well as by name, because stdin has no name and copies may have any
+/// name.
 fn is_yaml(file: &str, text: &str) -> bool {
     let begins = |line: &str| {
         let line = line.trim_start().trim_start_matches(['-', '{', '[', '"', ' ']);
@@ -68,13 +69,13 @@ fn is_yaml(file: &str, text: &str) -> bool {
         || text.lines().any(begins)
 }
 
-/// Of fields with one name the last counts, for Kafka as for kubectl.
+/// Builds a map node. Among duplicate keys the last one wins, as in Kafka and kubectl.
 fn map(line: usize, fields: Vec<(String, Node)>) -> Node {
     let mut last = HashMap::new();
     for (name, node) in fields.iter().rev() {
         let counts: &Node = last.entry(name.as_str()).or_insert(node);
         if !std::ptr::eq(counts, node) {
-            Field::of(node).leave(format!("it stands again in line {}, which counts", counts.line));
+            Field::of(node).leave(format!("overridden by a duplicate key on line {}", counts.line));
         }
     }
     Node::new(line, Content::Map(fields))

@@ -1,6 +1,7 @@
-//! Secrets: those that were read, and those that are printed.
+//! Tracks input Secrets and generates output Secrets.
 //!
-//! Strimzi deletes its Secrets with its objects, so what has to last is printed as a copy under another name.
+//! Strimzi deletes its Secrets together with its resources, so data that is still needed is copied to a
+//! Secret with another name.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::{
 
 pub type Data = BTreeMap<String, Vec<u8>>;
 
-/// A Secret that was read.
+/// A Secret from the input.
 pub struct Given<'a> {
     pub field: Field<'a>,
     pub namespace: Option<&'a str>,
@@ -35,7 +36,7 @@ impl<'a> Secrets<'a> {
             match BASE64_STANDARD.decode(letters) {
                 Ok(bytes) => _ = data.insert(key.to_owned(), bytes),
                 Err(_) => {
-                    field.leave(format!("{key} in its data is no base64; plain text stands in stringData"))
+                    field.leave(format!("data.{key} is not valid base64; plain text belongs in stringData"))
                 }
             }
         }
@@ -46,7 +47,8 @@ impl<'a> Secrets<'a> {
         }
     }
 
-    /// The Secret of that name, if it has these keys; it counts as used then. Files often leave namespaces out.
+    /// Returns the named Secret if it has these keys, and marks it as used. A missing namespace matches any
+    /// namespace, because files often omit it.
     pub fn take(&self, namespace: Option<&str>, name: &str, keys: &[&str]) -> Option<&Given<'a>> {
         let is_there =
             |given: &&Given<'_>| given.namespace.zip(namespace).is_none_or(|(one, other)| one == other);
@@ -61,7 +63,7 @@ impl<'a> Secrets<'a> {
         self.given.values().flatten()
     }
 
-    /// Prints a copy of some keys of one of Strimzi's Secrets, if it was read. Answers with the copy's name.
+    /// Outputs a copy of some keys of a Strimzi Secret, if it is in the input. Returns the name of the copy.
     pub fn copy(
         &mut self,
         from: Option<&str>,
@@ -76,7 +78,8 @@ impl<'a> Secrets<'a> {
         Some(copy)
     }
 
-    /// Prints one of the user's own Secrets as it is, if it was read: a broker without Kubernetes has to be given it.
+    /// Outputs a user-owned Secret unchanged, because a standalone broker needs it. Returns whether it is in
+    /// the input.
     pub fn keep(&mut self, from: Option<&str>, name: &str, to: Option<&'a str>) -> bool {
         let Some(given) = self.take(from, name, &[]) else { return false };
         let (data, kind) = (given.data.clone(), given.field.get("type").peek());
@@ -84,7 +87,7 @@ impl<'a> Secrets<'a> {
         true
     }
 
-    /// Prints a Secret, or adds keys to it.
+    /// Adds a Secret to the output, or adds keys to a Secret that is already there.
     pub fn print(&mut self, namespace: Option<&'a str>, name: &str, data: Data) -> &mut Value {
         let secret = self.printed.entry((namespace, name.to_owned())).or_insert_with(|| {
             let metadata = compact(json!({ "name": name, "namespace": namespace }));
@@ -96,20 +99,21 @@ impl<'a> Secrets<'a> {
         secret
     }
 
-    /// What is printed. Secrets that nothing took are left out.
+    /// Returns the output Secrets, and reports unused input Secrets as dropped.
     pub fn finish(self) -> Vec<Value> {
         for given in self.all().filter(|given| !given.field.is_taken()) {
-            given.field.leave("nothing that is carried over needs it");
+            given.field.leave("not used by any converted resource");
         }
         self.printed.into_values().collect()
     }
 }
 
-/// A private key as PKCS #8, which alone an authority is read from. Strimzi has written RSA's own form for years.
+/// Converts a PKCS #1 RSA key, which Strimzi has written for years, to PKCS #8, the only format that Milena
+/// accepts for a CA. Other input is returned unchanged.
 pub fn as_pkcs8(pem: &[u8]) -> Vec<u8> {
     /// Version 0, and the algorithm rsaEncryption (RFC 5208).
     const HEAD: &[u8] = b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
-    // Keys of RSA are between 256 and 65,535 bytes long, so that lengths take two bytes.
+    // RSA keys are between 256 and 65,535 bytes long, so a DER length always takes two bytes.
     let tagged = |tag: u8, content: &[u8]| {
         Some([&[tag, 0x82], &u16::try_from(content.len()).ok()?.to_be_bytes(), content].concat())
     };

@@ -1,4 +1,5 @@
-//! Settings of brokers and topics, checked against the tables that brokers and the API server check with.
+//! Converts broker and topic configs, validating them against the same tables as the brokers and the API
+//! server.
 
 use milena_crds::settings::{
     self, Effect, Setting, SettingError, SettingType, broker_setting, check_broker, check_topic,
@@ -8,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::tree::Field;
 
-/// Whose settings they are.
+/// The lookup and validation functions for one kind of config.
 #[derive(Clone, Copy)]
 pub struct Table {
     find: fn(&str) -> Option<&'static Setting>,
@@ -18,7 +19,7 @@ pub struct Table {
 pub const BROKERS: Table = Table { find: broker_setting, check: check_broker };
 pub const TOPICS: Table = Table { find: topic_setting, check: check_topic };
 
-/// Settings of older Kafkas, and those that took their place.
+/// Config keys of older Kafka versions, and their replacements.
 const RENAMED: &[(&str, &[&str])] = &[
     (
         "message.timestamp.difference.max.ms",
@@ -30,28 +31,29 @@ const RENAMED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Settings that are left out although they may be known, or of which the tables know no reason, by how their names begin.
+/// Key prefixes that are always dropped, even if the tables know them, with a more specific reason than the
+/// tables give.
 const LEFT_OUT: &[(&str, &str)] = &[
     (
         "inter.broker.protocol.version log.message.format.version message.format.version",
-        "Milena has one version, which serves clients of every age",
+        "Milena has no Kafka version to select; it supports old and new clients",
     ),
     (
         "leader.replication.throttled. follower.replication.throttled.",
-        "it is for a move between the old brokers",
+        "applies only to a reassignment between the old brokers",
     ),
     (
         "security.inter.broker.protocol",
-        "brokers know each other by keys of their own, and encrypt where a listener does",
+        "brokers authenticate each other with their own keys, and encrypt their traffic if a listener uses TLS",
     ),
     (
         "listener.name. advertised. host.name",
-        "encryption, logins and addresses are in spec.listeners of the KafkaCluster",
+        "TLS, authentication and addresses are configured in the KafkaCluster's spec.listeners",
     ),
-    ("confluent.", "it is Confluent's own"),
+    ("confluent.", "specific to Confluent Platform"),
 ];
 
-/// Those that are carried over, as `spec.config`.
+/// Builds `spec.config` from the entries that can be converted.
 pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
     let mut config = Map::new();
     for (name, field) in &fields {
@@ -61,7 +63,7 @@ pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
             match (checked(name, &value, table), renamed) {
                 (Ok(value), None) => _ = config.insert((*name).to_owned(), value),
                 (Ok(value), Some(new)) => {
-                    field.remark(format!("it is {} today", new.join(" and ")));
+                    field.remark(format!("replaced by {}", new.join(" and ")));
                     config.entry(*name).or_insert(value);
                 }
                 (Err(why), _) => field.leave(why),
@@ -74,7 +76,7 @@ pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
     {
         config.remove("max.compaction.lag.ms");
         let field = fields.iter().find(|(name, _)| *name == "max.compaction.lag.ms");
-        field.inspect(|(_, field)| field.leave("it is less than min.compaction.lag.ms"));
+        field.inspect(|(_, field)| field.leave("must not be less than min.compaction.lag.ms"));
     }
     config.into()
 }
@@ -89,11 +91,11 @@ fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {
         (Ok(()), Some(setting)) => setting,
         (Err(SettingError::Unknown { hint, .. }), _) => {
             let why = hint.strip_prefix(": ").map(|why| why.trim_end_matches("; leave it out").to_owned());
-            return Err(why.unwrap_or_else(|| format!("Milena has no such setting{hint}")));
+            return Err(why.unwrap_or_else(|| format!("unknown config key{hint}")));
         }
         (Err(SettingError::Value { why, .. }), _) => {
             return Err(format!(
-                "\"{}\" is not taken: {}",
+                "invalid value \"{}\": {}",
                 settings::shown(value),
                 why.trim_end_matches("; leave it out")
             ));
@@ -101,7 +103,7 @@ fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {
         (other, _) => return Err(other.err().map(|error| error.to_string()).unwrap_or_default()),
     };
     if let Effect::None(why) = setting.effect {
-        return Err(format!("it has no effect here: {why}"));
+        return Err(format!("has no effect in Milena: {why}"));
     }
     let text = setting.kind.canonical(value);
     let typed = match setting.kind {

@@ -1,4 +1,4 @@
-//! Strimzi's objects, of all its versions.
+//! Converts Strimzi resources of all API versions.
 
 mod brokers;
 mod connect;
@@ -29,16 +29,16 @@ const KINDS: &[&str] = &[
     "KafkaConnect",
     "KafkaConnector",
 ];
-/// Strimzi's other kinds, and why they are left out.
+/// Other Strimzi kinds, and the reason they are dropped.
 const OTHER_KINDS: &[(&str, &str)] = &[
-    ("KafkaConnectS2I KafkaBridge", "it is a client: it stays, and gets Milena's address"),
-    ("KafkaRebalance", "Milena's operator balances brokers by load itself: see spec.balance"),
+    ("KafkaConnectS2I KafkaBridge", "this is a Kafka client: keep it and point it at Milena"),
+    ("KafkaRebalance", "the Milena operator has built-in load balancing: see spec.balance"),
     (
         "KafkaMirrorMaker",
-        "the first MirrorMaker is not read: --bootstrap-server makes a KafkaMirror of its source",
+        "MirrorMaker 1 is not supported: use --bootstrap-server to create a KafkaMirror for its source",
     ),
 ];
-/// What the API server and controllers write.
+/// Metadata fields that the API server and controllers set.
 const WRITTEN_METADATA: &[&str] = &[
     "uid",
     "resourceVersion",
@@ -50,7 +50,8 @@ const WRITTEN_METADATA: &[&str] = &[
     "ownerReferences",
     "generateName",
 ];
-/// How labels and annotations begin by which tools know the old object: on the new one they would take it for theirs.
+/// Prefixes of the labels and annotations by which tools track a resource. If they were copied, the tools
+/// would claim the new resource.
 const MARKS_OF_TOOLS: &[&str] = &[
     "kubectl.kubernetes.io/",
     "meta.helm.sh/",
@@ -67,7 +68,7 @@ const MARKS_OF_TOOLS: &[&str] = &[
     "strimzi.io/use-connector-resources",
 ];
 
-/// One of Strimzi's objects.
+/// A Strimzi resource.
 pub struct Object<'a> {
     field: Field<'a>,
     kind: &'a str,
@@ -76,21 +77,21 @@ pub struct Object<'a> {
 }
 
 impl<'a> Object<'a> {
-    /// Its labels or annotations that are neither Strimzi's nor a tool's.
+    /// Returns the labels or annotations that belong to neither Strimzi nor a deployment tool.
     fn own_metadata(&self, part: &str) -> Vec<(&'a str, Field<'a>)> {
         let mut all = self.field.get("metadata").get(part).entries();
         all.retain(|(name, field)| {
             if MARKS_OF_TOOLS.iter().any(|begin| name.starts_with(begin)) {
                 field.take();
             } else if name.starts_with("strimzi.io/") {
-                field.leave("it is for Strimzi's operator");
+                field.leave("specific to the Strimzi operator");
             }
             !field.is_taken() && !field.is_left_out()
         });
         all
     }
 
-    /// One of our objects with the labels and annotations of this one.
+    /// Copies this resource's labels and annotations to a Milena resource.
     fn with_metadata(&self, mut ours: Value) -> Value {
         for part in ["labels", "annotations"] {
             let texts = self
@@ -107,12 +108,13 @@ impl<'a> Object<'a> {
         all.for_each(|(_, field)| field.leave(why));
     }
 
-    /// The name of the Kafka that it belongs to.
+    /// Returns the value of the `strimzi.io/cluster` label.
     fn cluster(&self) -> Option<&'a str> {
         self.field.at("metadata.labels").get("strimzi.io/cluster").text()
     }
 
-    /// The place among `kafkas` of the one that it belongs to. Strimzi's operators may watch other namespaces than their own.
+    /// Returns the index in `kafkas` of the resource that this one belongs to. It may be in another
+    /// namespace, because Strimzi's operators can watch other namespaces.
     fn kafka(&self, kafkas: &[&Object<'_>]) -> Option<usize> {
         let Some(name) = self.cluster() else { return (kafkas.len() == 1).then_some(0) };
         let named = || kafkas.iter().enumerate().filter(|(_, kafka)| kafka.name == name);
@@ -123,7 +125,7 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Converts the objects of all files.
+/// Converts the resources of all files.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Result<(), Unreadable> {
     let objects = sort_out(conversion, documents);
     let of_kind = |kind: &str| objects.iter().filter(|object| object.kind == kind).collect::<Vec<_>>();
@@ -135,12 +137,12 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     {
         let names: Vec<_> = kafkas.iter().map(|kafka| kafka.name).collect();
         return Err(Unreadable(format!(
-            "the options are for one cluster, and the files have several: {}",
+            "the options apply to one cluster, but the input has several: {}",
             names.join(", ")
         )));
     }
     for pool in of_kind("KafkaNodePool").into_iter().filter(|pool| pool.kafka(&kafkas).is_none()) {
-        pool.field.leave("its Kafka is not among the files");
+        pool.field.leave("its Kafka resource is not in the input");
     }
     let mut targets: Vec<Target<'a>> = Vec::new();
     for (place, kafka) in kafkas.iter().enumerate() {
@@ -150,7 +152,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
         let target = conversion.target(cluster_name(kafka.name), kafka.namespace);
         if targets.iter().any(|other| (&other.name, other.namespace) == (&target.name, target.namespace)) {
             return Err(Unreadable(format!(
-                "two Kafkas would be the KafkaCluster {}: convert them one by one",
+                "two Kafka resources map to the KafkaCluster {}: convert them separately",
                 target.name
             )));
         }
@@ -167,14 +169,14 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
         if member.namespace.zip(target.namespace).is_some_and(|(own, other)| own != other)
             && conversion.options.namespace.is_none()
         {
-            member.field.at("metadata.namespace").remark("it is put into the namespace of its cluster");
+            member.field.at("metadata.namespace").remark("moved to the namespace of its cluster");
         }
         let converted = match member.kind {
             "KafkaUser" => user::convert(member, &target, &mut conversion.secrets),
             _ if topics.insert((target.name.clone(), target.namespace, topic::topic_name(member))) => {
                 topic::convert(member, &target)
             }
-            _ => member.field.refuse("an earlier KafkaTopic is for the same topic"),
+            _ => member.field.refuse("an earlier KafkaTopic defines the same topic"),
         };
         let is_new = |ours: &Value| {
             names.insert((
@@ -184,7 +186,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
             ))
         };
         conversion.objects.extend(
-            converted.filter(is_new).or_else(|| member.field.refuse("an earlier object has its name here")),
+            converted
+                .filter(is_new)
+                .or_else(|| member.field.refuse("an earlier resource converts to the same name")),
         );
     }
     connect::convert(conversion, &of_kind("KafkaConnect"), &of_kind("KafkaConnector"));
@@ -194,7 +198,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     Ok(())
 }
 
-/// The cluster of a topic or user whose Kafka is not among the files. The options name it, unless they are for another one.
+/// Returns the cluster for a topic or user whose Kafka is not in the input. `--cluster` applies unless the
+/// input has another Kafka that it refers to.
 fn target_without_kafka<'a>(
     conversion: &Conversion<'a>,
     member: &Object<'a>,
@@ -206,19 +211,18 @@ fn target_without_kafka<'a>(
         }
         (Some(name), _) => Some(conversion.target(name, member.namespace)),
         (None, Some(name)) => Some(conversion.target(name.clone(), member.namespace)),
-        (None, None) => {
-            member.field.refuse("it has no label strimzi.io/cluster: --cluster names its cluster")
-        }
+        (None, None) => member.field.refuse("the strimzi.io/cluster label is missing: pass --cluster"),
     }
 }
 
-/// The objects that are converted. Secrets are put aside, and all else is left out.
+/// Returns the convertible Strimzi resources. Secrets are stored in `conversion`, and everything else is
+/// dropped.
 fn sort_out<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec<Object<'a>> {
     let (mut objects, mut seen) = (Vec::new(), HashSet::new());
     for field in documents.iter().copied() {
         let metadata = field.get("metadata");
         let (Some(version), Some(kind)) = (field.get("apiVersion").text(), field.get("kind").text()) else {
-            field.leave("this is no object of Kubernetes: it has no apiVersion and kind");
+            field.leave("not a Kubernetes resource: apiVersion or kind is missing");
             continue;
         };
         let is_strimzis = version.starts_with("kafka.strimzi.io/");
@@ -226,17 +230,22 @@ fn sort_out<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec
             let other = OTHER_KINDS
                 .iter()
                 .find(|(kinds, _)| is_strimzis && kinds.split(' ').any(|known| known == kind));
-            let usual = || format!("Secrets are converted, and of kafka.strimzi.io: {}", KINDS.join(", "));
+            let usual = || {
+                format!(
+                    "unsupported kind; expected a Secret or one of these kafka.strimzi.io kinds: {}",
+                    KINDS.join(", ")
+                )
+            };
             field.leave(other.map_or_else(usual, |(_, why)| (*why).to_owned()));
             continue;
         }
         let namespace = metadata.get("namespace").text_up_to(63);
         let Some(name) = metadata.get("name").text_up_to(253) else {
-            field.leave("it has no metadata.name");
+            field.leave("metadata.name is missing");
             continue;
         };
         if !seen.insert((kind, namespace, name)) {
-            field.leave("an earlier object has this kind and name");
+            field.leave("an earlier resource has the same kind and name");
             continue;
         }
         field.get("status").take();

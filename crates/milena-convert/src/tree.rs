@@ -1,5 +1,5 @@
-//! What was read, as a tree that remembers what became of each field. A field that no conversion took is reported, so none is
-//! lost in silence.
+//! The parsed input, as a tree that records how each field was handled. Fields that no converter consumes are
+//! reported, so nothing is dropped silently.
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
@@ -8,34 +8,34 @@ use std::{
 
 use serde_json::Value;
 
-/// A value, and the line of its name.
+/// A value in the input.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// From 1.
+    /// The line of the value's key, starting at 1.
     pub line: usize,
     pub content: Content,
     pub visit: Cell<Visit>,
-    /// Why it is left out, with all that is in it.
+    /// The reason this node and all its children were dropped.
     pub left_out: OnceCell<String>,
-    /// What people have to know of it although it is carried over, each with whether it names a part that is not.
+    /// Notes about a node that is converted. The flag is set if the note is about a dropped part of it.
     pub remarks: RefCell<Vec<(bool, String)>>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Content {
-    /// What kubectl makes of it, and the text as it was written.
+    /// The value as kubectl interprets it, and the original text.
     Scalar(Value, String),
     List(Vec<Node>),
     Map(Vec<(String, Node)>),
 }
 
-/// How far a conversion has looked at a node.
+/// How far a converter has processed a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visit {
     Unseen,
-    /// Its fields or items have a fate each.
+    /// The node's children are tracked individually.
     Opened,
-    /// It is carried over, or means nothing.
+    /// The node was converted or is irrelevant.
     Taken,
 }
 
@@ -60,7 +60,8 @@ impl Node {
     }
 }
 
-/// A place in a tree, which may be empty. What reads a value takes it; one of another kind is left out, with the reason.
+/// A reference to a node that may be absent. Reading a value marks it as consumed. A value of the wrong type
+/// is dropped with a reason.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Field<'a>(Option<&'a Node>);
 
@@ -73,7 +74,7 @@ impl<'a> Field<'a> {
         self.0.is_some()
     }
 
-    /// Whether both are one place.
+    /// Returns whether both refer to the same node.
     pub fn is(self, other: Field<'_>) -> bool {
         self.0.zip(other.0).is_some_and(|(one, other)| std::ptr::eq(one, other))
     }
@@ -90,23 +91,23 @@ impl<'a> Field<'a> {
         self.0.is_some_and(|node| node.left_out.get().is_some())
     }
 
-    /// This one, or where it is not given the other.
+    /// Returns this field if it is present, and `other` otherwise.
     pub fn or(self, other: Field<'a>) -> Field<'a> {
         Field(self.0.or(other.0))
     }
 
-    /// The field of that name.
+    /// Returns the child with this key.
     pub fn get(self, name: &str) -> Field<'a> {
         let found = self.open_map().iter().rev().find(|(known, _)| known == name);
         found.map(|(_, node)| Field::of(node)).unwrap_or_default()
     }
 
-    /// The field at the end of names with dots between them.
+    /// Returns the descendant at a dot-separated path.
     pub fn at(self, path: &str) -> Field<'a> {
         path.split('.').fold(self, Field::get)
     }
 
-    /// All fields but those that are left out.
+    /// Returns the map entries, except those that are null or dropped.
     pub fn entries(self) -> Vec<(&'a str, Field<'a>)> {
         let all = self.open_map().iter().map(|(name, node)| (name.as_str(), Field::of(node)));
         all.filter(|(_, field)| field.is_given() && !field.is_left_out()).collect()
@@ -118,11 +119,11 @@ impl<'a> Field<'a> {
                 self.mark(Visit::Opened);
                 items.iter().map(Field::of).filter(|item| item.is_given()).collect()
             }
-            _ => self.refuse("a list is expected here").unwrap_or_default(),
+            _ => self.refuse("expected a list").unwrap_or_default(),
         }
     }
 
-    /// Its text, without taking it.
+    /// Returns the text without consuming the field.
     pub fn peek(self) -> Option<&'a str> {
         match self.content()? {
             Content::Scalar(_, text) => Some(text),
@@ -132,84 +133,81 @@ impl<'a> Field<'a> {
 
     pub fn text(self) -> Option<&'a str> {
         self.take();
-        self.peek().or_else(|| self.refuse("a text is expected here"))
+        self.peek().or_else(|| self.refuse("expected a string"))
     }
 
-    /// A text that is not empty, and no longer than our definitions take it.
+    /// Returns the text if it is not empty and has at most `longest` bytes, the limit in the CRD.
     pub fn text_up_to(self, longest: usize) -> Option<&'a str> {
         let text = self.text().filter(|text| !text.is_empty())?;
-        if text.len() <= longest {
-            Some(text)
-        } else {
-            self.refuse(format!("it is longer than {longest} bytes"))
-        }
+        if text.len() <= longest { Some(text) } else { self.refuse(format!("longer than {longest} bytes")) }
     }
 
     pub fn texts(self) -> Vec<&'a str> {
         self.items().into_iter().filter_map(Field::text).collect()
     }
 
-    /// Its value as Kafka would be told it: YAML's `6.048e+08` is `604800000`, and a list has commas.
+    /// Returns the value as a Kafka config string: `6.048e+08` becomes `604800000`, and a list is joined with
+    /// commas.
     pub fn setting(self) -> Option<String> {
         self.take();
         match self.content()? {
             Content::Scalar(Value::String(text), _) => Some(text.clone()),
             Content::Scalar(value, _) => Some(value.to_string()),
             Content::List(_) => Some(self.texts().join(",")),
-            Content::Map(_) => self.refuse("a text or a number is expected here"),
+            Content::Map(_) => self.refuse("expected a string or a number"),
         }
     }
 
     pub fn number(self, range: RangeInclusive<i64>) -> Option<i64> {
         let number = self.setting()?.trim().parse().ok().filter(|number| range.contains(number));
         number.or_else(|| match range.into_inner() {
-            (least, i64::MAX) => self.refuse(format!("a whole number from {least} on is expected here")),
-            (least, most) => self.refuse(format!("a whole number from {least} to {most} is expected here")),
+            (least, i64::MAX) => self.refuse(format!("expected an integer of at least {least}")),
+            (least, most) => self.refuse(format!("expected an integer from {least} to {most}")),
         })
     }
 
     pub fn flag(self) -> Option<bool> {
         let flag = self.setting()?.trim().to_ascii_lowercase().parse().ok();
-        flag.or_else(|| self.refuse("true or false is expected here"))
+        flag.or_else(|| self.refuse("expected true or false"))
     }
 
-    /// One of some words, in any case.
+    /// Returns the entry of `words` that equals the text, ignoring case.
     pub fn one_of(self, words: &[&'static str]) -> Option<&'static str> {
         let text = self.text()?;
         let found = words.iter().find(|word| word.eq_ignore_ascii_case(text.trim()));
-        found.copied().or_else(|| self.refuse(format!("one of {} is expected here", words.join(", "))))
+        found.copied().or_else(|| self.refuse(format!("expected one of {}", words.join(", "))))
     }
 
-    /// All of it, for what Kubernetes defines and so has one shape on both sides.
+    /// Returns the whole subtree, for standard Kubernetes types that need no conversion.
     pub fn json(self) -> Value {
         self.take();
         self.0.map(Node::to_json).unwrap_or_default()
     }
 
-    /// Fields whose values are texts, as labels are.
+    /// Returns a map of strings, such as labels.
     pub fn text_map(self) -> Value {
         self.entries().into_iter().filter_map(|(name, field)| Some((name, field.text()?))).collect()
     }
 
-    /// Nothing is to be said of it.
+    /// Marks the field as consumed, so that it produces no note.
     pub fn take(self) {
         self.mark(Visit::Taken);
     }
 
-    /// Leaves it out; the first reason counts.
+    /// Drops the field. Only the first reason is kept.
     pub fn leave(self, why: impl Into<String>) {
         if let Some(node) = self.0 {
             node.left_out.get_or_init(|| why.into());
         }
     }
 
-    /// Leaves it out, and so has no value.
+    /// Drops the field and returns `None`.
     pub fn refuse<T>(self, why: impl Into<String>) -> Option<T> {
         self.leave(why);
         None
     }
 
-    /// Leaves out one of several things that its text says.
+    /// Reports that one part of the field's value is dropped.
     pub fn leave_part(self, part: &str, why: &str) {
         self.add_remark((true, format!("{part}: {why}")));
     }
@@ -240,7 +238,7 @@ impl<'a> Field<'a> {
                 self.mark(Visit::Opened);
                 fields
             }
-            _ => self.refuse("fields with names are expected here").unwrap_or_default(),
+            _ => self.refuse("expected a mapping").unwrap_or_default(),
         }
     }
 }

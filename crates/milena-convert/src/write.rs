@@ -1,8 +1,8 @@
-//! Objects as YAML that readers of versions 1.1 and 1.2 take alike, in the order in which people write fields.
+//! Writes resources as YAML that means the same in YAML 1.1 and 1.2, with fields in conventional order.
 
 use serde_json::Value;
 
-/// Fields that stand before others, which follow by the alphabet.
+/// Fields that are written first, in this order. The rest follow alphabetically.
 const FIRST_FIELDS: &[&str] = &[
     "apiVersion",
     "kind",
@@ -29,10 +29,10 @@ const FIRST_FIELDS: &[&str] = &[
     "topics",
     "groups",
 ];
-/// What YAML 1.1 takes for something else than a text, in any case.
+/// Words that YAML 1.1 does not treat as strings. They are compared case-insensitively.
 const RESERVED_WORDS: &[&str] = &["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
-/// One document for each object.
+/// Formats resources as YAML, one document per resource.
 #[must_use]
 pub fn yaml(objects: &[Value]) -> String {
     let documents = objects.iter().map(|object| lines(object).join("\n") + "\n");

@@ -1,4 +1,4 @@
-//! Who may do what with a node that clients made: ZooKeeper's access lists, of its schemes `world`, `auth` and `digest`.
+//! ZooKeeper ACLs for client-created nodes, with the schemes `world`, `auth` and `digest`.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -8,75 +8,76 @@ use crate::{
     jute::{Frame, Malformed, Reader},
 };
 
-/// What a client may do with a node, as bits.
+/// Permission bits.
 pub mod may {
-    /// Read its data and its children's names.
+    /// Read the node's data and list its children.
     pub const READ: i32 = 1;
-    /// Write its data.
+    /// Write the node's data.
     pub const WRITE: i32 = 2;
-    /// Make children.
+    /// Create children.
     pub const CREATE: i32 = 4;
     /// Delete children.
     pub const DELETE: i32 = 8;
-    /// Change the access list.
+    /// Change the ACL.
     pub const ADMIN: i32 = 16;
-    /// All of it.
+    /// All permissions.
     pub const ALL: i32 = 31;
 }
 
-/// A client, or many, as a scheme names them.
+/// An identity within an authentication scheme.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Id {
     /// `world`, `auth` or `digest`.
     pub scheme: String,
-    /// `anyone`, nothing, or a user with the digest of the password.
+    /// `anyone` for `world`, empty for `auth`, or the user name and password digest for `digest`.
     pub id: String,
 }
 
-/// One line of an access list.
+/// An ACL entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
-    /// Bits of [`may`].
+    /// The granted [`perms`] bits.
     pub permissions: i32,
-    /// Who has them.
+    /// The identity that has these permissions.
     pub id: Id,
 }
 
 impl Acl {
-    /// Reads one.
+    /// Decodes an entry.
     pub fn read(reader: &mut Reader<'_>) -> Result<Acl, Malformed> {
         let permissions = reader.int()?;
         let (scheme, id) = (reader.text()?.to_owned(), reader.text()?.to_owned());
         Ok(Acl { permissions, id: Id { scheme, id } })
     }
 
-    /// Writes it.
+    /// Encodes the entry.
     pub fn write(&self, frame: &mut Frame) {
         frame.int(self.permissions).text(&self.id.scheme).text(&self.id.id);
     }
 
-    /// How many bytes it takes to keep.
+    /// Returns the entry's memory usage in bytes.
     pub fn size(&self) -> usize {
         size_of::<Acl>() + self.id.scheme.len() + self.id.id.len()
     }
 }
 
-/// Maximum number of entries in an access list. Each `auth` entry expands to all of the client's identities.
+/// Maximum number of entries in an ACL. Each `auth` entry expands to all of the client's identities.
 const MAX_ENTRIES: usize = 256;
 /// Maximum length of a user name in bytes.
 const MAX_USER_BYTES: usize = 1024;
 /// Maximum number of identities of one connection.
 pub const MAX_IDENTITIES: usize = 32;
 
-/// Everybody may do all: what Kafka's tools and most clients ask for.
+/// Returns the ACL that grants everything to everyone, which Kafka's tools and most clients use.
 pub fn open() -> Vec<Acl> {
     vec![Acl { permissions: may::ALL, id: Id { scheme: "world".to_owned(), id: "anyone".to_owned() } }]
 }
 
-/// Who a client is once it has said `user:password`.
+/// Returns the identity for the credentials `user:password`.
 ///
 /// # Errors
-/// AuthFailed for every scheme but `digest`, and for a user name above [`MAX_USER_BYTES`].
+/// Returns `AuthFailed` for any scheme other than `digest`, and for a user name longer than
+/// [`MAX_USER_BYTES`].
 pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
     if scheme != "digest" {
         return Err(Code::AuthFailed);
@@ -89,10 +90,11 @@ pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
     Ok(Id { scheme: scheme.to_owned(), id: format!("{}:{hash}", String::from_utf8_lossy(user)) })
 }
 
-/// The access list that a client asks for, with its own name in the place of `auth`, and each line once.
+/// Expands the `auth` entries of a requested ACL to the client's identities, and removes duplicates.
 ///
 /// # Errors
-/// InvalidAcl where it is empty, has more than [`MAX_ENTRIES`], or names whom nobody could be.
+/// Returns `InvalidAcl` if the ACL is empty, has more than [`MAX_ENTRIES`] entries, or has an invalid
+/// identity.
 pub fn resolve(asked: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     let mut add = |acl: Acl| {
@@ -113,10 +115,10 @@ pub fn resolve(asked: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
     if resolved.is_empty() || resolved.len() > MAX_ENTRIES { Err(Code::InvalidAcl) } else { Ok(resolved) }
 }
 
-/// Whether a client may do that.
+/// Checks that the ACL grants a permission to the client.
 ///
 /// # Errors
-/// NoAuth where it may not.
+/// Returns `NoAuth` if it does not.
 pub fn check(list: &[Acl], client: &[Id], permission: i32) -> Result<(), Code> {
     let is_world = |id: &Id| id.scheme == "world" && id.id == "anyone";
     let allows =

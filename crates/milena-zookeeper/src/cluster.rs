@@ -1,40 +1,41 @@
-//! What the caller tells of the Kafka cluster, and what is asked of it.
+//! The interface to the Kafka cluster: the metadata that the caller provides, and the changes that clients
+//! request.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-/// Settings by Kafka's names.
+/// Config values by Kafka config key.
 pub type Config = BTreeMap<String, String>;
-/// Brokers that hold a partition, by partition.
+/// Replica broker IDs by partition.
 pub type Assignment = BTreeMap<i32, Vec<i32>>;
 
-/// A picture of the cluster, from which its nodes are made when they are asked for.
+/// A snapshot of cluster metadata, from which Kafka's nodes are generated on demand.
 pub trait Cluster {
-    /// Kafka's cluster id.
+    /// Returns the Kafka cluster ID.
     fn id(&self) -> String;
-    /// Ids of the brokers that are up.
+    /// Returns the IDs of the live brokers.
     fn brokers(&self) -> Vec<i32>;
-    /// A broker that is up, as that client reaches it.
+    /// Returns a live broker with the addresses advertised to this client.
     fn broker(&self, id: i32, client: &Client) -> Option<Broker>;
-    /// The names of all topics.
+    /// Returns the names of all topics.
     fn topics(&self) -> Vec<String>;
-    /// How many topics there are.
+    /// Returns the number of topics.
     fn topic_count(&self) -> usize;
-    /// Whether there is a topic of that name.
+    /// Returns whether the topic exists.
     fn has_topic(&self, name: &str) -> bool;
-    /// A topic's partitions, in their order.
+    /// Returns a topic's partitions in index order.
     fn partitions(&self, topic: &str) -> Option<Vec<Partition>>;
-    /// One partition of a topic.
+    /// Returns one partition of a topic.
     fn partition(&self, topic: &str, index: i32) -> Option<Partition>;
-    /// A topic's own settings.
+    /// Returns a topic's config overrides.
     fn topic_config(&self, topic: &str) -> Option<Config>;
-    /// Settings of one broker, or of all where none is named.
+    /// Returns a broker's config overrides, or the cluster-wide defaults for `None`.
     fn broker_config(&self, broker: Option<i32>) -> Config;
-    /// Ids of the brokers that have settings of their own.
+    /// Returns the IDs of the brokers that have config overrides.
     fn configured_brokers(&self) -> Vec<i32>;
-    /// Whether a topic can have these settings.
+    /// Validates a topic config.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Returns a description of the problem.
     fn check_topic_config(&self, config: &Config) -> Result<(), String>;
 }
 
@@ -47,10 +48,10 @@ pub struct Client {
     pub local: SocketAddr,
 }
 
-/// A broker as clients reach it.
+/// A broker as advertised to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its addresses, one for each protocol.
+    /// The broker's addresses, one per security protocol.
     pub endpoints: Vec<Endpoint>,
     /// Failure domain (`broker.rack`).
     pub rack: Option<String>,
@@ -59,7 +60,7 @@ pub struct Broker {
 /// An address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// How it is spoken to, by Kafka's name: `PLAINTEXT`, `SASL_SSL`.
+    /// The security protocol, such as `PLAINTEXT` or `SASL_SSL`.
     pub protocol: &'static str,
     /// Host name or address.
     pub host: String,
@@ -67,39 +68,40 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The state of a partition.
+/// A partition's assignment and state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
-    /// Brokers that hold it, the preferred leader first.
+    /// The replica broker IDs, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// The rest, where it is known yet.
+    /// The leader and ISR, if already known.
     pub state: Option<PartitionState>,
 }
 
-/// What of a partition changes by itself.
+/// A partition's leader and ISR.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionState {
     /// The leader, if there is one.
     pub leader: Option<i32>,
     /// Leader epoch.
     pub leader_epoch: i32,
-    /// Counts the changes of this state.
+    /// Incremented on every change of this state.
     pub version: i32,
     /// In-sync replicas.
     pub isr: Vec<i32>,
 }
 
-/// What a client wants of the cluster. It is answered when the cluster has taken or refused it.
+/// A change that a client requests by writing to one of Kafka's nodes. The response waits until the cluster
+/// accepts or rejects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// A new topic, with these partitions and settings.
+    /// Creates a topic with this assignment and config.
     CreateTopic(String, Assignment, Config),
-    /// More partitions of a topic. The assignment names all that there are to be.
+    /// Adds partitions to a topic. The assignment lists both existing and new partitions.
     GrowTopic(String, Assignment),
-    /// These settings of a topic, and no others.
+    /// Replaces a topic's config.
     ConfigureTopic(String, Config),
-    /// These settings, and no others, of one broker or of all.
+    /// Replaces a broker's config, or the cluster-wide defaults for `None`.
     ConfigureBrokers(Option<i32>, Config),
-    /// No such topic any more.
+    /// Deletes a topic.
     DeleteTopic(String),
 }

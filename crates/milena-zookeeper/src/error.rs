@@ -1,42 +1,42 @@
-//! Why something is refused, in ZooKeeper's codes (`KeeperException.Code`). Those of ZooKeeper 3.4 alone: an older client
-//! fails on one that it does not know.
+//! ZooKeeper error codes (`KeeperException.Code`). Only codes from ZooKeeper 3.4 are used, because older
+//! clients fail on unknown codes.
 
-/// ZooKeeper's error.
+/// A ZooKeeper error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{self:?}")]
 pub enum Code {
-    /// The server cannot do it now: what clients may keep is used up, for one.
+    /// The server cannot handle the request now, for example because a storage limit is reached.
     SystemError,
-    /// An earlier step of the same transaction failed.
+    /// An earlier operation in the same transaction failed.
     RuntimeInconsistency,
-    /// The request cannot be read.
+    /// The request is malformed.
     MarshallingError,
-    /// There is no such request here.
+    /// The request type is not supported.
     Unimplemented,
-    /// It was not done in time, and may still be.
+    /// The operation timed out and may still complete.
     OperationTimeout,
-    /// A path or a value that cannot be.
+    /// A path or value is invalid.
     BadArguments,
-    /// There is no such node.
+    /// The node does not exist.
     NoNode,
-    /// The node is not for this client to read or write.
+    /// The client lacks the required permission.
     NoAuth,
-    /// The node has another version than the one that was named.
+    /// The node's version differs from the expected version.
     BadVersion,
-    /// Nodes that go with their session have no children.
+    /// Ephemeral nodes cannot have children.
     NoChildrenForEphemerals,
-    /// There is such a node already.
+    /// The node already exists.
     NodeExists,
-    /// A node with children is not deleted.
+    /// The node has children and cannot be deleted.
     NotEmpty,
-    /// An access list that cannot be.
+    /// The ACL is invalid.
     InvalidAcl,
-    /// There is no such scheme of authentication here.
+    /// Authentication failed, for example because the scheme is not supported.
     AuthFailed,
 }
 
 impl Code {
-    /// The number on the wire.
+    /// Returns the code's value on the wire.
     pub fn number(self) -> i32 {
         match self {
             Code::SystemError => -1,

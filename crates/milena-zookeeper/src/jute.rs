@@ -1,24 +1,24 @@
-//! Jute, in which ZooKeeper writes: numbers are big-endian; texts, bytes and lists have their length before them, which is
-//! -1 for none.
+//! Jute, ZooKeeper's serialization format. Numbers are big-endian. Strings, buffers and vectors have a length
+//! prefix, which is -1 for null.
 
 use bytes::Bytes;
 
-/// Bytes that are not what they should be.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the request is cut short, or has a length that cannot be")]
+#[error("the request is truncated or has an invalid length")]
 pub struct Malformed;
 
-/// Reads one field after the other.
+/// Decodes fields in sequence.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Of these bytes.
+    /// Creates a reader over these bytes.
     pub fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 
-    /// What is still to be read.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.0
     }
@@ -29,22 +29,22 @@ impl<'a> Reader<'a> {
         Ok(*head)
     }
 
-    /// `int`.
+    /// Reads an `int`.
     pub fn int(&mut self) -> Result<i32, Malformed> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// `long`.
+    /// Reads a `long`.
     pub fn long(&mut self) -> Result<i64, Malformed> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// `boolean`.
+    /// Reads a `boolean`.
     pub fn bool(&mut self) -> Result<bool, Malformed> {
         self.array().map(|[byte]| byte != 0)
     }
 
-    /// A length; none for -1.
+    /// Reads a length prefix. Returns `None` for -1.
     fn length(&mut self) -> Result<Option<usize>, Malformed> {
         match self.int()? {
             -1 => Ok(None),
@@ -52,7 +52,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `buffer`.
+    /// Reads a `buffer`.
     pub fn buffer(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         let Some(length) = self.length()? else { return Ok(None) };
         let (head, rest) = self.0.split_at_checked(length).ok_or(Malformed)?;
@@ -60,74 +60,74 @@ impl<'a> Reader<'a> {
         Ok(Some(head))
     }
 
-    /// `ustring`; none is read as an empty one.
+    /// Reads a `ustring`, treating null as empty.
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
         std::str::from_utf8(self.buffer()?.unwrap_or_default()).map_err(|_| Malformed)
     }
 
-    /// `vector`; none is read as an empty one.
+    /// Reads a `vector`, treating null as empty.
     pub fn list<T>(
         &mut self,
         mut one: impl FnMut(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Vec<T>, Malformed> {
-        // No room is made for what is only announced.
+        // Do not preallocate, because the length is untrusted.
         (0..self.length()?.unwrap_or_default()).map(|_| one(self)).collect()
     }
 }
 
-/// Writes a frame: its length, then its fields.
+/// Builds a length-prefixed frame.
 #[derive(Clone, Debug)]
 pub struct Frame(Vec<u8>);
 
 impl Frame {
-    /// One without fields.
+    /// Creates an empty frame.
     pub fn new() -> Frame {
         Frame(vec![0; 4])
     }
 
-    /// `int`.
+    /// Writes an `int`.
     pub fn int(&mut self, value: i32) -> &mut Frame {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
-    /// `long`.
+    /// Writes a `long`.
     pub fn long(&mut self, value: i64) -> &mut Frame {
         self.0.extend_from_slice(&value.to_be_bytes());
         self
     }
 
-    /// `boolean`.
+    /// Writes a `boolean`.
     pub fn bool(&mut self, value: bool) -> &mut Frame {
         self.0.push(value.into());
         self
     }
 
     fn length(&mut self, value: usize) -> &mut Frame {
-        // Nothing here is longer than a frame of 1 MB, or than the names of all topics.
+        // This cannot overflow: the largest values are a 1 MB frame and the list of all topic names.
         self.int(i32::try_from(value).unwrap_or(i32::MAX))
     }
 
-    /// `buffer`.
+    /// Writes a `buffer`.
     pub fn buffer(&mut self, value: Option<&[u8]>) -> &mut Frame {
         let Some(value) = value else { return self.int(-1) };
         self.length(value.len()).0.extend_from_slice(value);
         self
     }
 
-    /// `ustring`.
+    /// Writes a `ustring`.
     pub fn text(&mut self, value: &str) -> &mut Frame {
         self.buffer(Some(value.as_bytes()))
     }
 
-    /// `vector`.
+    /// Writes a `vector`.
     pub fn list<T>(&mut self, all: &[T], mut one: impl FnMut(&mut Frame, &T)) -> &mut Frame {
         self.length(all.len());
         all.iter().for_each(|each| one(self, each));
         self
     }
 
-    /// The frame, ready for the wire.
+    /// Fills in the length prefix and returns the encoded frame.
     pub fn finish(mut self) -> Bytes {
         let length = u32::try_from(self.0.len().saturating_sub(4)).unwrap_or(u32::MAX);
         if let Some(head) = self.0.first_chunk_mut() {

@@ -1,8 +1,12 @@
-//! ZooKeeper's client protocol, for tools that look for Kafka there: sessions, watches and nodes.
+//! A ZooKeeper protocol server for legacy tools that discover or manage Kafka through ZooKeeper. It supports
+//! sessions, watches and znodes.
 //!
-//! [`Server`] is a state machine. It gets frames and the time, and hands out frames to send. Nodes of the Kafka cluster
-//! are made from a picture of it ([`Cluster`]) when they are asked for; what clients write to them are wishes ([`Wish`])
-//! that the caller has fulfilled. Nodes of clients are kept in memory.
+//! [`Server`] is a state machine without I/O or a clock. It receives frames and the current time, and
+//! produces [`Output`] for the caller to send. There are two kinds of nodes:
+//!
+//! - Kafka's nodes, such as `/brokers/topics`, are never stored. They are generated on demand from a metadata
+//!   snapshot ([`Cluster`]). A write to them becomes a [`ClusterChange`] that the caller applies.
+//! - Nodes that clients create elsewhere are kept in memory only, within [`Limits`].
 
 mod acl;
 mod cluster;
@@ -31,5 +35,5 @@ pub use server::{Asked, Now, Output, Server};
 pub use tree::Limits;
 pub use watches::ConnectionId;
 
-/// Longest frame that clients may send, in bytes: ZooKeeper's default of `jute.maxbuffer`.
+/// Maximum size of a client frame in bytes: ZooKeeper's default for `jute.maxbuffer`.
 pub const MAX_FRAME: usize = 0xf_ffff;

@@ -1,11 +1,11 @@
-//! Paths of nodes.
+//! Validates and splits node paths.
 
 use crate::error::Code;
 
-/// Whether a node can be called so, by ZooKeeper's rules.
+/// Validates a path by ZooKeeper's rules.
 ///
 /// # Errors
-/// BadArguments.
+/// Returns `BadArguments` if the path is invalid.
 pub fn check(path: &str) -> Result<(), Code> {
     if path == "/" {
         return Ok(());
@@ -19,7 +19,7 @@ fn is_forbidden(character: char) -> bool {
     matches!(character, '\0'..='\x1e' | '\x7f'..='\u{9e}' | '\u{e000}'..='\u{f8fe}' | '\u{fff0}'..='\u{fffe}')
 }
 
-/// The parent's path, and the node's own name.
+/// Splits a path into the parent's path and the node's name.
 pub fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),

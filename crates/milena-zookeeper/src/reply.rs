@@ -1,4 +1,4 @@
-//! What clients are told, as it is on the wire.
+//! Encodes responses and watch events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,37 +6,37 @@ use bytes::Bytes;
 
 use crate::{acl::Acl, error::Code, jute::Frame, stat::Stat, tree::Event};
 
-/// The content of an answer.
+/// The body of a response.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// It is done.
+    /// Success, with an empty body.
     Done,
-    /// Numbers of a node.
+    /// A node's `Stat`.
     Stat(Stat),
-    /// Its data.
+    /// A node's data and `Stat`.
     Data(Option<Bytes>, Stat),
-    /// The names of its children, and its own numbers where they are wanted.
+    /// The names of a node's children, and its `Stat` if requested.
     Children(Vec<String>, Option<Stat>),
-    /// Its access list.
+    /// A node's ACL and `Stat`.
     Acl(Arc<[Acl]>, Stat),
-    /// Its path, and its numbers where they are wanted.
+    /// A node's path, and its `Stat` if requested.
     Path(Arc<str>, Option<Stat>),
-    /// Each step of a transaction.
+    /// The result of each operation in a transaction.
     Steps(Vec<Step>),
 }
 
-/// What a step of a transaction came to.
+/// The result of one operation in a transaction.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// A node was made.
+    /// A node was created.
     Created(Arc<str>, Option<Stat>),
     /// A node was deleted.
     Deleted,
     /// A node was written.
     Written(Stat),
-    /// A node has the version that was named.
+    /// The node has the expected version.
     Checked,
-    /// It failed; without an error of its own where a later one did.
+    /// The operation failed. The code is `None` if it was rolled back because a later operation failed.
     Failed(Option<Code>),
 }
 
@@ -91,7 +91,7 @@ impl Step {
     }
 }
 
-/// The answer to a request. `zxid`: the last transaction.
+/// Encodes a response. `zxid` is the ID of the latest transaction.
 pub fn answer(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
     let mut frame = Frame::new();
     frame.int(xid).long(zxid);
@@ -104,7 +104,7 @@ pub fn answer(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
     frame.finish()
 }
 
-/// What a client is told that watches.
+/// Encodes a watch event.
 pub fn event(path: &str, event: Event) -> Bytes {
     let kind = match event {
         Event::Created => 1,
@@ -112,13 +112,13 @@ pub fn event(path: &str, event: Event) -> Bytes {
         Event::Changed => 3,
         Event::Children => 4,
     };
-    // Number, transaction and error of an event; then that the client is connected.
+    // The fields are xid, zxid, error, event type, state (3 is `SyncConnected`) and path.
     let mut frame = Frame::new();
     frame.int(-1).long(-1).int(0).int(kind).int(3).text(path);
     frame.finish()
 }
 
-/// The answer to a client that connects: its session, or none, which tells that the one that it had is over.
+/// Encodes a connect response. A `session` of `None` tells the client that its session has expired.
 pub fn connected(session: Option<(i64, Duration, [u8; 16])>, knows_read_only: bool) -> Bytes {
     let (id, timeout, password) = session.unwrap_or_default();
     let mut frame = Frame::new();

@@ -1,32 +1,32 @@
-//! What clients ask, as it is on the wire.
+//! Decodes client requests.
 
 use crate::{
     acl::Acl,
     jute::{Malformed, Reader},
 };
 
-/// Number of a request that is sent while others wait for their answer, to say that the client lives.
+/// The xid of a ping, which a client sends as a keepalive even while other requests are pending.
 pub const PING: i32 = -2;
 
-/// How a client begins: a new session, or one that it had.
+/// A request to create or resume a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connect<'a> {
-    /// After how many silent milliseconds its session is to end.
+    /// The requested session timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The session; 0 for a new one.
+    /// The session ID, or 0 for a new session.
     pub session: i64,
-    /// What it was told with that session.
+    /// The password that the server issued for the session.
     pub password: &'a [u8],
-    /// Whether it expects to be told that the server takes writes: clients since ZooKeeper 3.4 do.
+    /// Whether the client expects the read-only flag in the response, as clients since ZooKeeper 3.4 do.
     pub knows_read_only: bool,
 }
 
 impl<'a> Connect<'a> {
-    /// Reads the first frame of a connection.
+    /// Decodes the first frame of a connection.
     pub fn read(frame: &'a [u8]) -> Result<Connect<'a>, Malformed> {
         let mut reader = Reader::new(frame);
-        // The protocol's version has always been 0. The last transaction that it has seen says nothing here, where a server
-        // that starts anew has no old sessions.
+        // The protocol version has always been 0. The client's last seen zxid is irrelevant, because sessions
+        // do not survive a server restart.
         let (_version, _seen) = (reader.int()?, reader.long()?);
         let (timeout_ms, session) = (reader.int()?, reader.long()?);
         let password = reader.buffer()?.unwrap_or_default();
@@ -34,17 +34,17 @@ impl<'a> Connect<'a> {
     }
 }
 
-/// What is before every request.
+/// A request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// The client's number of it.
+    /// The client's correlation ID.
     pub xid: i32,
-    /// What is asked (`ZooDefs.OpCode`).
+    /// The request type (`ZooDefs.OpCode`).
     pub kind: i32,
 }
 
 impl Head {
-    /// Reads it, and leaves the request.
+    /// Decodes the header, and returns it with the request body.
     pub fn read(frame: &[u8]) -> Result<(Head, &[u8]), Malformed> {
         let mut reader = Reader::new(frame);
         let head = Head { xid: reader.int()?, kind: reader.int()? };
@@ -55,42 +55,42 @@ impl Head {
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
-    /// Make a node. `flags`: whether it goes with the session, and whether it gets a number.
+    /// Creates a node. `flags` selects ephemeral and sequential mode.
     Create { path: &'a str, data: Option<&'a [u8]>, acl: Vec<Acl>, flags: i32, wants_stat: bool },
-    /// Delete a node.
+    /// Deletes a node.
     Delete { path: &'a str, version: i32 },
-    /// Whether there is a node.
+    /// Checks whether a node exists.
     Exists { path: &'a str, watch: bool },
-    /// A node's data.
+    /// Reads a node's data.
     GetData { path: &'a str, watch: bool },
-    /// Write a node's data.
+    /// Writes a node's data.
     SetData { path: &'a str, data: Option<&'a [u8]>, version: i32 },
-    /// A node's access list.
+    /// Reads a node's ACL.
     GetAcl { path: &'a str },
-    /// Write it.
+    /// Writes a node's ACL.
     SetAcl { path: &'a str, acl: Vec<Acl>, version: i32 },
-    /// The names of a node's children.
+    /// Lists a node's children.
     GetChildren { path: &'a str, watch: bool, wants_stat: bool },
-    /// Answer once all is known here that was written before.
+    /// Waits until all earlier writes are visible.
     Sync { path: &'a str },
-    /// The client lives.
+    /// Keeps the session alive.
     Ping,
-    /// Whether a node has that version: a step of a transaction.
+    /// Checks a node's version within a transaction.
     Check { path: &'a str, version: i32 },
-    /// All of these or none.
+    /// Runs several operations atomically.
     Multi(Vec<Request<'a>>),
-    /// Who the client is.
+    /// Adds an identity to the connection.
     Auth { scheme: &'a str, credentials: &'a [u8] },
-    /// What a client watched before its connection broke, and the last transaction that it has seen.
+    /// Restores watches after a reconnect. `since` is the last zxid that the client saw.
     SetWatches { since: i64, data: Vec<&'a str>, missing: Vec<&'a str>, children: Vec<&'a str> },
-    /// End the session.
+    /// Ends the session.
     Close,
-    /// Something that is not done here.
+    /// An unsupported request type.
     Unknown,
 }
 
 impl<'a> Request<'a> {
-    /// Reads a request of that kind.
+    /// Decodes a request body of the given type.
     pub fn read(kind: i32, body: &'a [u8]) -> Result<Request<'a>, Malformed> {
         let mut reader = Reader::new(body);
         let from = &mut reader;
@@ -120,7 +120,7 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// Reads what may also be a step of a transaction; none for all else.
+    /// Decodes an operation that is allowed in a transaction. Returns `None` for other types.
     fn step(kind: i32, from: &mut Reader<'a>) -> Result<Option<Request<'a>>, Malformed> {
         Ok(Some(match kind {
             1 | 15 => Request::Create {
@@ -138,7 +138,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Each step has a header of its own, and the last header says that it is the last.
+/// Decodes the operations of a transaction. Each has its own header, and a final header marks the end.
 fn steps<'a>(from: &mut Reader<'a>) -> Result<Vec<Request<'a>>, Malformed> {
     let mut steps = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! The server: connections, sessions, and what is sent to them.
+//! The server state machine: connections, sessions and watch notifications.
 
 mod nodes;
 mod requests;
@@ -25,32 +25,32 @@ use crate::{
 };
 use requests::{Asker, Next, written};
 
-/// Seconds from 1970 to 2020: transactions are numbered from the time of the start, in seconds of which these many are left
-/// out for the number to fit.
+/// Unix time of 2020-01-01. The first zxid is derived from the start time in seconds since this epoch, so
+/// that it fits into an `i64`.
 const EPOCH: i64 = 1_577_836_800;
 
-/// The time, on two clocks.
+/// The current wall-clock and monotonic time.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// Milliseconds since 1970, which nodes are marked with.
+    /// Milliseconds since the Unix epoch, used for node timestamps.
     pub unix_ms: i64,
-    /// Time that only goes forward, by which sessions end.
+    /// Monotonic time, used for session expiration.
     pub uptime: Duration,
 }
 
-/// What the caller is to do, in this order.
+/// An action for the caller. Actions must be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send a frame.
     Send(ConnectionId, Bytes),
-    /// Close a connection once all is sent.
+    /// Close a connection after sending its pending frames.
     Close(ConnectionId),
 }
 
-/// A request that is answered when the cluster has taken or refused a wish.
+/// A request whose response waits until the cluster accepts or rejects a change.
 #[derive(Debug)]
 pub struct Asked {
-    /// The wish.
+    /// The requested change.
     pub wish: Wish,
     connection: ConnectionId,
     xid: i32,
@@ -59,7 +59,7 @@ pub struct Asked {
     since: Duration,
 }
 
-/// What the answer to a write has in it.
+/// The content of the response to a write.
 #[derive(Clone, Copy, Debug)]
 enum Wants {
     Path,
@@ -74,22 +74,22 @@ pub(crate) struct Connection {
     pub ends: Client,
     pub received: u64,
     pub sent: u64,
-    /// Who the client says that it is.
+    /// The identities that the client has added with `Auth` requests.
     names: Vec<Id>,
 }
 
-/// What is counted for those who watch the server.
+/// Statistics for the monitoring commands.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub received: u64,
     pub sent: u64,
-    /// Of all answers, and the slowest one.
+    /// Total latency of all responses. `slowest` is the maximum.
     pub waited: Duration,
     pub slowest: Duration,
     pub answers: u32,
 }
 
-/// A ZooKeeper over a view of a Kafka cluster.
+/// A ZooKeeper server backed by Kafka cluster metadata.
 #[derive(Debug)]
 pub struct Server<C> {
     pub(crate) tree: Tree,
@@ -97,26 +97,26 @@ pub struct Server<C> {
     pub(crate) sessions: Sessions,
     pub(crate) connections: HashMap<ConnectionId, Connection>,
     pub(crate) counts: Counts,
-    /// The last transaction.
+    /// The ID of the latest transaction.
     pub(crate) zxid: i64,
     cluster: C,
-    /// The transaction in which the picture of the cluster changed last.
+    /// The zxid of the latest change to the cluster metadata.
     pictured: i64,
     drafts: Drafts,
-    /// How often clients told brokers of other settings.
+    /// Number of config change notifications that clients have created.
     notices: i32,
-    /// Transaction and time of the start.
+    /// The zxid and the Unix time in milliseconds at startup.
     first: (i64, i64),
     limits: Limits,
     output: Vec<Output>,
 }
 
 impl<C: Cluster> Server<C> {
-    /// One without clients. At most `sessions` at a time.
+    /// Creates a server that allows at most `sessions` concurrent sessions.
     pub fn new(cluster: C, limits: Limits, sessions: usize, now: Now) -> Server<C> {
         let zxid = (now.unix_ms / 1000).saturating_sub(EPOCH).max(0) << 32;
         let mut tree = Tree::new(limits, zxid, now.unix_ms);
-        // Kafka's old consumers expect it.
+        // Old Kafka consumers expect this node to exist.
         let change = Change { client: &[], zxid, ms: now.unix_ms };
         let _ = tree.create("/consumers", None, acl::open(), (0, false), change);
         tree.commit();
@@ -137,15 +137,16 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// What is to be sent since the last call.
+    /// Returns the actions queued since the last call.
     pub fn take_output(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.output)
     }
 
-    /// The first frame of a connection. `password`: chance, for a new session.
+    /// Handles the first frame of a connection. `password` must be random, and is used if a new session is
+    /// created.
     ///
     /// # Errors
-    /// The frame is no request to connect.
+    /// Fails if the frame is not a connect request.
     pub fn connect(
         &mut self,
         connection: ConnectionId,
@@ -161,7 +162,8 @@ impl<C: Cluster> Server<C> {
         };
         self.counts.received += 1;
         let Some((id, session)) = id.and_then(|id| Some((id, self.sessions.get_mut(id)?))) else {
-            // A session that is over is told so. A client that gets no new one is only to try again.
+            // Report an expired session. If the session limit is reached, just close the connection so that
+            // the client retries.
             if asked.session != 0 {
                 self.output.push(Output::Send(connection, reply::connected(None, asked.knows_read_only)));
             }
@@ -180,10 +182,11 @@ impl<C: Cluster> Server<C> {
         Ok(())
     }
 
-    /// A request of a client that has connected. Where it is a wish, [`Server::answer`] follows.
+    /// Handles a request on an established connection. If it returns a pending request, the caller must apply
+    /// the change and then call [`Server::answer`].
     ///
     /// # Errors
-    /// The frame is no request.
+    /// Fails if the frame has no valid request header.
     pub fn receive(
         &mut self,
         connection: ConnectionId,
@@ -226,7 +229,8 @@ impl<C: Cluster> Server<C> {
         Ok(None)
     }
 
-    /// The cluster has taken a wish, and shows it in its picture, or has refused it.
+    /// Completes a pending request. On success, the server's metadata snapshot must already include the
+    /// change.
     pub fn answer(&mut self, asked: Asked, outcome: Result<(), Code>, now: Now) {
         let waited = now.uptime.saturating_sub(asked.since);
         self.counts.answers = self.counts.answers.saturating_add(1);
@@ -245,18 +249,18 @@ impl<C: Cluster> Server<C> {
         self.reply(asked.connection, asked.xid, &outcome.map(|()| reply));
     }
 
-    /// The picture of the cluster that is shown.
+    /// Returns the current metadata snapshot.
     pub fn cluster(&self) -> &C {
         &self.cluster
     }
 
-    /// Whether anybody is to be told of changes.
+    /// Returns whether any watch is set.
     pub fn is_watched(&self) -> bool {
         !self.watches.is_empty()
     }
 
-    /// Shows another picture of the cluster, and tells those who watch what is different. `topics`: the names of all that
-    /// came, went or changed; not needed where nobody watches.
+    /// Replaces the metadata snapshot and triggers the watches on changed nodes. `topics` lists all created,
+    /// deleted or changed topics, and may be empty if no watch is set.
     pub fn show(&mut self, cluster: C, topics: &BTreeSet<&str>) {
         let before = std::mem::replace(&mut self.cluster, cluster);
         self.zxid += 1;
@@ -281,7 +285,7 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// Ends the sessions of which nothing was heard for too long.
+    /// Ends the sessions that have timed out.
     pub fn expire(&mut self, now: Now) {
         for session in self.sessions.expired(now.uptime) {
             let connection = self.end_session(session);
@@ -292,12 +296,12 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// When the next session ends that is not heard of any more, on the clock of [`Now::uptime`].
+    /// Returns the earliest session deadline, on the clock of [`Now::uptime`].
     pub fn next_end(&self) -> Option<Duration> {
         self.sessions.next_end()
     }
 
-    /// A connection is closed. Its session stays for as long as its time-out says.
+    /// Handles a closed connection. Its session remains until it times out.
     pub fn disconnected(&mut self, connection: ConnectionId) {
         self.watches.end(connection);
         let Some(client) = self.connections.remove(&connection) else { return };
@@ -308,7 +312,7 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// Ends a session, and deletes what goes with it. Answers its connection.
+    /// Ends a session and deletes its ephemeral nodes. Returns its connection, if any.
     fn end_session(&mut self, session: i64) -> Option<ConnectionId> {
         let ended = self.sessions.end(session)?;
         self.zxid += 1;
@@ -325,13 +329,14 @@ impl<C: Cluster> Server<C> {
         Ok(())
     }
 
-    /// Watches take room beside nodes.
+    /// Checks the byte limit, which nodes and watches share.
     fn make_room(&self) -> Result<(), Code> {
         let used = self.tree.bytes().saturating_add(self.watches.bytes());
         if used > self.limits.bytes { Err(Code::SystemError) } else { Ok(()) }
     }
 
-    /// Watches that a client had on a connection that broke: what has happened since is told now.
+    /// Restores a client's watches after a reconnect. A watch whose node changed in the meantime triggers
+    /// immediately.
     fn watch_again(
         &mut self,
         asker: &Asker,
@@ -358,7 +363,7 @@ impl<C: Cluster> Server<C> {
         Ok(())
     }
 
-    /// Tells those who watch what has happened to clients' nodes.
+    /// Commits the pending changes to client-created nodes and triggers their watches.
     fn tell_all(&mut self) {
         for (path, event) in self.tree.commit() {
             self.tell(&path, event);

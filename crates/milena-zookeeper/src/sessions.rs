@@ -1,26 +1,26 @@
-//! Sessions: clients that are known by a number, and are gone once nothing was heard of them for too long.
+//! Client sessions and their expiration.
 
 use std::{collections::HashMap, time::Duration};
 
 use crate::watches::ConnectionId;
 
-/// Shortest and longest time-out, as ZooKeeper has them by default.
+/// Minimum and maximum session timeout, which are ZooKeeper's defaults.
 const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(40));
 
 /// A client's session.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// What the client shows to have it again.
+    /// The password required to resume the session.
     pub password: [u8; 16],
-    /// It ends after being silent for so long.
+    /// Inactivity period after which the session expires.
     pub timeout: Duration,
-    /// When it was heard of last.
+    /// Time of the last request.
     heard: Duration,
-    /// Its connection, while it has one.
+    /// The current connection, if any.
     pub connection: Option<ConnectionId>,
 }
 
-/// All of them.
+/// All live sessions.
 #[derive(Debug)]
 pub struct Sessions {
     all: HashMap<i64, Session>,
@@ -29,12 +29,13 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// None yet, and `most` at a time. Numbers begin with the time, so that no number of an earlier start comes again.
+    /// Creates a table for at most `most` sessions. IDs are derived from the start time so that they are not
+    /// reused after a restart.
     pub fn new(unix_ms: i64, most: usize) -> Sessions {
         Sessions { all: HashMap::new(), next: (unix_ms & 0xff_ffff_ffff) << 16, most }
     }
 
-    /// Begins one. None where there are too many.
+    /// Creates a session and returns its ID, or `None` if the limit is reached.
     pub fn begin(&mut self, timeout_ms: i32, password: [u8; 16], now: Duration) -> Option<i64> {
         if self.all.len() >= self.most {
             return None;
@@ -45,7 +46,7 @@ impl Sessions {
         Some(self.next)
     }
 
-    /// A session that a client had before, if it is still there.
+    /// Resumes a session if it still exists and the password matches.
     pub fn resume(
         &mut self,
         id: i64,
@@ -59,30 +60,30 @@ impl Sessions {
         Some(session)
     }
 
-    /// The session of that number.
+    /// Returns the session with this ID.
     pub fn get_mut(&mut self, id: i64) -> Option<&mut Session> {
         self.all.get_mut(&id)
     }
 
-    /// Something was heard of a session.
+    /// Records activity on a session.
     pub fn touch(&mut self, id: i64, now: Duration) {
         if let Some(session) = self.all.get_mut(&id) {
             session.heard = now;
         }
     }
 
-    /// Ends one.
+    /// Removes a session.
     pub fn end(&mut self, id: i64) -> Option<Session> {
         self.all.remove(&id)
     }
 
-    /// Those that were silent for too long.
+    /// Returns the IDs of the sessions that have timed out.
     pub fn expired(&self, now: Duration) -> Vec<i64> {
         let is_over = |session: &Session| session.ends() <= now;
         self.all.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| *id).collect()
     }
 
-    /// When the next one ends that is not heard of any more.
+    /// Returns the earliest session deadline.
     pub fn next_end(&self) -> Option<Duration> {
         self.all.values().map(Session::ends).min()
     }

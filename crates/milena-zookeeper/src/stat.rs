@@ -1,36 +1,36 @@
-//! The numbers of a node.
+//! Node metadata.
 
 use crate::jute::Frame;
 
-/// What clients are told of a node beside its data (`Stat`).
+/// ZooKeeper's `Stat` structure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
-    /// Transaction that made it.
+    /// The zxid that created the node.
     pub created: i64,
-    /// Transaction that wrote its data last.
+    /// The zxid of the last data change.
     pub modified: i64,
-    /// When it was made, in milliseconds since 1970.
+    /// Creation time in milliseconds since the Unix epoch.
     pub created_ms: i64,
-    /// When its data was written last.
+    /// Time of the last data change in milliseconds since the Unix epoch.
     pub modified_ms: i64,
-    /// How often its data was written.
+    /// Number of data changes.
     pub version: i32,
-    /// How often children came and went.
+    /// Number of child creations and deletions.
     pub children_version: i32,
-    /// How often its access list was written.
+    /// Number of ACL changes.
     pub acl_version: i32,
-    /// The session that it goes with; 0 for none.
+    /// The session that owns an ephemeral node, or 0 for a persistent node.
     pub owner: i64,
-    /// Length of its data.
+    /// Data length in bytes.
     pub data_length: i32,
-    /// How many children it has.
+    /// Number of children.
     pub children: i32,
-    /// Transaction in which children came or went last.
+    /// The zxid of the last child creation or deletion.
     pub children_modified: i64,
 }
 
 impl Stat {
-    /// Writes them.
+    /// Encodes the structure.
     pub fn write(&self, frame: &mut Frame) {
         frame.long(self.created).long(self.modified).long(self.created_ms).long(self.modified_ms);
         frame.int(self.version).int(self.children_version).int(self.acl_version).long(self.owner);
@@ -38,7 +38,7 @@ impl Stat {
     }
 }
 
-/// A count as the protocol has it.
+/// Converts a count to the protocol's `int`, saturating on overflow.
 pub fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }

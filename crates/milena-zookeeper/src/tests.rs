@@ -1,4 +1,4 @@
-//! The server as clients see it, frame by frame.
+//! Tests the server through its wire protocol.
 
 mod support;
 
@@ -37,7 +37,7 @@ fn what_goes_with_a_session_goes_when_it_ends() {
     assert_eq!(desk.create(1, "/lock/n-", 3).unwrap(), "/lock/n-0000000000");
     assert_eq!(desk.children(2, "/lock", true).unwrap(), ["n-0000000000"]);
     assert_eq!(desk.data(2, "/lock/n-0000000000", true).unwrap(), "data");
-    // A broken connection is no end.
+    // A disconnect does not end the session.
     desk.server.disconnected(1);
     desk.now = Duration::from_secs(9);
     desk.server.expire(desk.time());
@@ -50,7 +50,7 @@ fn what_goes_with_a_session_goes_when_it_ends() {
     desk.server.expire(desk.time());
     assert_eq!(desk.heard(2), [event(DELETED, "/lock/n-0000000000"), event(CHILDREN, "/lock")]);
     assert_eq!(desk.heard(3), [Heard::Closed]);
-    assert_eq!(desk.connect(5, first), NEW, "it is over");
+    assert_eq!(desk.connect(5, first), NEW, "the session has expired");
     assert_eq!(desk.ask(2, -11, |_| ()), Ok(vec![]));
     assert_eq!(desk.heard(2), [Heard::Closed]);
 }
@@ -118,7 +118,7 @@ fn a_transaction_is_whole_or_not_at_all() {
         (reader.int(), reader.bool(), reader.int(), reader.text()),
         (Ok(1), Ok(false), Ok(0), Ok("/t"))
     );
-    assert_eq!(desk.heard(1), [event(CHILDREN, "/")], "once, and not for the one that failed");
+    assert_eq!(desk.heard(1), [event(CHILDREN, "/")], "only the successful transaction triggers the watch");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn the_clusters_nodes_are_kafkas() {
     for foreign in ["/brokers/mine", "/kafka-acl", "/config/users/me", "/brokers/ids/3"] {
         assert_eq!(desk.create(1, foreign, 0), Err(-102), "{foreign}");
     }
-    // Everything that is listed is there.
+    // Every listed child must exist.
     let mut paths = vec!["/".to_owned()];
     while let Some(path) = paths.pop() {
         desk.data(1, &path, false).unwrap_or_else(|code| panic!("{path}: {code}"));
@@ -194,7 +194,7 @@ fn what_is_written_there_is_a_wish() {
     desk.connect(1, NEW);
     let config: Config = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let compact = br#"{"version":1,"config":{"cleanup.policy":"compact"}}"#;
-    // As kafka-topics.sh does it: settings, then the topic.
+    // Like `kafka-topics.sh`, write the config first and then the topic.
     let set = |frame: &mut Frame, path: &str, data: &[u8]| {
         frame.text(path).buffer(Some(data)).int(-1);
     };
@@ -343,7 +343,8 @@ fn commands_of_four_letters_are_answered() {
 }
 
 proptest! {
-    /// Whatever a client sends, the server goes on, and what it keeps stays within its limits.
+    /// Arbitrary requests never crash the server, and session expiration removes all watches and ephemeral
+    /// nodes.
     #[test]
     fn no_request_is_too_strange(
         requests in prop::collection::vec((0..16_i32, prop::collection::vec(any::<u8>(), 0..40), 0..9_usize, 0..5_i32), 0..60)

@@ -1,4 +1,4 @@
-//! The nodes that clients keep here: in memory alone, and only so many.
+//! The size-limited in-memory store for client-created nodes.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -14,51 +14,51 @@ use crate::{
     stat::{Stat, count},
 };
 
-/// How much clients may keep.
+/// Limits on the data that clients can store.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Nodes.
+    /// Maximum number of nodes.
     pub nodes: usize,
-    /// Bytes of their paths, data and access lists.
+    /// Maximum total size of paths, data and ACLs in bytes.
     pub bytes: usize,
 }
 
-/// What a node takes beside what is in it: entries of two tables, and its numbers.
+/// Overhead per node in bytes: two table entries and the `Stat`.
 const NODE: usize = 256;
 
-/// What happened to a node, for those who watch.
+/// A watch event type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// It was made.
+    /// The node was created.
     Created,
-    /// It was deleted.
+    /// The node was deleted.
     Deleted,
-    /// Its data was written.
+    /// The node's data was written.
     Changed,
-    /// Children came or went.
+    /// A child was created or deleted.
     Children,
 }
 
-/// Who changes something, and in which transaction.
+/// The context of a write.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
-    /// The client, as it has said.
+    /// The client's identities.
     pub client: &'a [Id],
-    /// The transaction.
+    /// The transaction ID.
     pub zxid: i64,
-    /// Milliseconds since 1970.
+    /// The time in milliseconds since the Unix epoch.
     pub ms: i64,
 }
 
-/// A node's own part.
+/// A node's state, apart from its children.
 #[derive(Clone, Debug)]
 pub struct Content {
-    /// Its data; none where it was made without.
+    /// The data, or `None` if it is null.
     pub data: Option<Bytes>,
-    /// Its access list.
+    /// The ACL.
     pub acl: Arc<[Acl]>,
     stat: Stat,
-    /// How many children it ever had: the next number of a sequence.
+    /// Number of children ever created, which is also the next sequence number.
     born: i32,
 }
 
@@ -68,7 +68,7 @@ struct Node {
     children: BTreeSet<Arc<str>>,
 }
 
-/// How to take one change back.
+/// An undo log entry.
 #[derive(Debug)]
 enum Undo {
     Created(Arc<str>),
@@ -76,11 +76,11 @@ enum Undo {
     Was(Arc<str>, Content),
 }
 
-/// All of them.
+/// All client-created nodes.
 #[derive(Debug)]
 pub struct Tree {
     nodes: HashMap<Arc<str>, Node>,
-    /// By session.
+    /// Paths of ephemeral nodes, by session.
     owned: HashMap<i64, BTreeSet<Arc<str>>>,
     bytes: usize,
     limits: Limits,
@@ -89,7 +89,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// The root alone.
+    /// Creates a tree that has only the root node.
     pub fn new(limits: Limits, zxid: i64, ms: i64) -> Tree {
         let mut tree = Tree {
             nodes: HashMap::new(),
@@ -106,37 +106,37 @@ impl Tree {
         tree
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Bytes that they take.
+    /// Returns the memory usage of all nodes in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many of them go with their session.
+    /// Returns the number of ephemeral nodes.
     pub fn owned(&self) -> usize {
         self.owned.values().map(BTreeSet::len).sum()
     }
 
-    /// A node's data, access list and numbers.
+    /// Returns a node's data, ACL and `Stat`.
     pub fn get(&self, path: &str) -> Option<(&Content, Stat)> {
         let node = self.nodes.get(path)?;
         Some((&node.content, node.stat()))
     }
 
-    /// The names of a node's children.
+    /// Returns the names of a node's children.
     pub fn children(&self, path: &str) -> Option<impl Iterator<Item = &str>> {
         self.nodes.get(path).map(|node| node.children.iter().map(|name| &**name))
     }
 
-    /// Makes a node. `owner`: the session that it goes with, or 0; `sequential`: a number is put behind its name. Answers
-    /// the path.
+    /// Creates a node and returns its path. `owner` is the session of an ephemeral node, or 0. If
+    /// `sequential` is set, a sequence number is appended to the name.
     ///
     /// # Errors
-    /// Any of ZooKeeper's.
+    /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
     pub fn create(
         &mut self,
         asked: &str,
@@ -176,10 +176,10 @@ impl Tree {
         Ok(path)
     }
 
-    /// Deletes a node of that version; -1 for any.
+    /// Deletes a node if it has this version. Version -1 matches any version.
     ///
     /// # Errors
-    /// Any of ZooKeeper's.
+    /// Returns the same error codes as ZooKeeper.
     pub fn delete(&mut self, path: &str, version: i32, change: Change<'_>) -> Result<(), Code> {
         let (parent, _) = path::split(path);
         let above = self.nodes.get(parent).ok_or(Code::NoNode)?;
@@ -199,7 +199,7 @@ impl Tree {
     /// Writes a node's data.
     ///
     /// # Errors
-    /// Any of ZooKeeper's.
+    /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
     pub fn set_data(
         &mut self,
         path: &str,
@@ -226,10 +226,10 @@ impl Tree {
         Ok(stat)
     }
 
-    /// Writes a node's access list.
+    /// Writes a node's ACL.
     ///
     /// # Errors
-    /// Any of ZooKeeper's.
+    /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
     pub fn set_acl(
         &mut self,
         path: &str,
@@ -252,30 +252,30 @@ impl Tree {
         Ok(self.nodes.get(&path).map(Node::stat).unwrap_or_default())
     }
 
-    /// Whether a node has that version, as a step of a transaction asks.
+    /// Checks a node's version within a transaction.
     ///
     /// # Errors
-    /// Any of ZooKeeper's.
+    /// Returns the same error codes as ZooKeeper.
     pub fn check(&self, path: &str, version: i32, client: &[Id]) -> Result<(), Code> {
         let content = &self.nodes.get(path).ok_or(Code::NoNode)?.content;
         acl::check(&content.acl, client, may::READ)?;
         check_version(version, content.stat.version)
     }
 
-    /// Deletes what goes with a session.
+    /// Deletes a session's ephemeral nodes.
     pub fn end_session(&mut self, session: i64, zxid: i64) {
         for path in self.owned.remove(&session).unwrap_or_default() {
             self.remove(&path, zxid);
         }
     }
 
-    /// Ends a transaction that succeeded; answers what has happened, in order.
+    /// Commits the current transaction and returns its events in order.
     pub fn commit(&mut self) -> Vec<(Arc<str>, Event)> {
         self.undo.clear();
         std::mem::take(&mut self.events)
     }
 
-    /// Takes back all changes since the last transaction.
+    /// Undoes all changes since the last commit.
     pub fn roll_back(&mut self) {
         self.events.clear();
         while let Some(undo) = self.undo.pop() {
@@ -312,7 +312,7 @@ impl Tree {
         self.bytes = self.bytes.saturating_sub(before) + size(path, &node.content);
     }
 
-    /// Puts a node to its place in all tables.
+    /// Inserts a node into all tables.
     fn put(&mut self, path: Arc<str>, node: Node) {
         let (parent, name) = path::split(&path);
         if !name.is_empty()
@@ -327,7 +327,7 @@ impl Tree {
         self.nodes.insert(path, node);
     }
 
-    /// Takes it out of them.
+    /// Removes a node from all tables.
     fn take(&mut self, path: &str) -> Option<(Arc<str>, Node)> {
         let (path, node) = self.nodes.remove_entry(path)?;
         let (parent, name) = path::split(&path);
@@ -351,7 +351,7 @@ impl Node {
         Stat {
             data_length: count(length(self.content.data.as_ref())),
             children,
-            // Each that was born came, and each that is no longer there went.
+            // The version counts creations (`born`) plus deletions (`born - children`).
             children_version: self.content.born.wrapping_mul(2).wrapping_sub(children),
             ..self.content.stat
         }
@@ -372,7 +372,7 @@ fn content(data: Option<Bytes>, acl: Vec<Acl>, owner: i64, change: Change<'_>) -
     Content { data, acl: acl.into(), stat, born: 0 }
 }
 
-/// A name with the next number of its parent behind it.
+/// Appends a 10-digit sequence number to a path.
 pub fn numbered(path: &str, number: i32) -> Arc<str> {
     Arc::from(format!("{path}{number:010}"))
 }
@@ -385,10 +385,11 @@ fn size(path: &str, content: &Content) -> usize {
     NODE + 2 * path.len() + length(content.data.as_ref()) + content.acl.iter().map(Acl::size).sum::<usize>()
 }
 
-/// Whether a version is the one that a client names; -1 is any.
+/// Checks a node's version against the version that a client expects. An expected version of -1 always
+/// matches.
 ///
 /// # Errors
-/// BadVersion.
+/// Returns `BadVersion` on a mismatch.
 pub fn check_version(named: i32, version: i32) -> Result<(), Code> {
     if named == -1 || named == version { Ok(()) } else { Err(Code::BadVersion) }
 }

@@ -1,5 +1,5 @@
-//! Nodes that Kafka's brokers would keep in ZooKeeper. They are made from the picture of the cluster when they are asked
-//! for, with the content that Kafka 1.1.0 gives them.
+//! Generates the nodes that Kafka brokers would store in ZooKeeper. They are built on demand from cluster
+//! metadata, in the format of Kafka 1.1.0.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use crate::cluster::{Assignment, Broker, Client, Cluster, Config, Endpoint, Partition, PartitionState};
 
-/// Where a path leads.
+/// What a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place<'a> {
-    /// `/`, where the cluster's nodes and those of clients meet.
+    /// `/`, which has both generated and client-created children.
     Root,
-    /// A node without data that is always there, and has these children.
+    /// A node without data that always exists and has these children.
     Folder(&'static [&'static str]),
     /// `/brokers/ids`.
     Brokers,
@@ -40,17 +40,19 @@ pub enum Place<'a> {
     ControllerEpoch,
     /// `/cluster/id`.
     ClusterId,
-    /// `/admin/delete_topics/sample`: written, and never there, for a topic is gone at once.
+    /// `/admin/delete_topics/sample`. Clients can create it, but it never exists because deletion is
+    /// immediate.
     Deletion(&'a str),
-    /// `/config/changes/config_change_`: written to tell brokers of other settings, which know them already.
+    /// `/config/changes/config_change_`. Clients create it to announce a config change, which Milena brokers
+    /// already know about.
     Notice,
-    /// Among Kafka's nodes, but not one of those above.
+    /// Any other path under Kafka's nodes.
     Foreign,
-    /// A node of clients.
+    /// A path for client-created nodes.
     General,
 }
 
-/// Children of the root that are always there, beside those of clients.
+/// Children of the root that always exist, in addition to client-created nodes.
 pub const TOP: [&str; 9] = [
     "admin",
     "brokers",
@@ -62,14 +64,15 @@ pub const TOP: [&str; 9] = [
     "log_dir_event_notification",
     "zookeeper",
 ];
-/// Where Kafka would look for rights, tokens and producer ids. What a client wrote there would have no effect.
+/// Top-level nodes where Kafka stores ACLs, delegation tokens and producer IDs. Writes are rejected because
+/// they would have no effect.
 const WITHOUT_EFFECT: [&str; 4] =
     ["delegation_token", "kafka-acl", "kafka-acl-changes", "latest_producer_id_block"];
-/// How Kafka names settings of all brokers.
+/// Kafka's entity name for the cluster-wide broker config.
 const ALL_BROKERS: &str = "<default>";
 
 impl<'a> Place<'a> {
-    /// Where a path leads, which is one that can be.
+    /// Classifies a valid path.
     pub fn of(path: &'a str) -> Place<'a> {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         match *parts.as_slice() {
@@ -112,25 +115,26 @@ impl<'a> Place<'a> {
     }
 }
 
-/// A number as it is written, and not otherwise: there is one path to a node.
+/// Parses a number in canonical form only, so that each node has exactly one path.
 fn number(text: &str) -> Option<i32> {
     text.parse().ok().filter(|number: &i32| number.to_string() == text)
 }
 
-/// What is told of a node.
+/// A generated node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Its data, if it has some.
+    /// The data, if any.
     pub data: Option<Vec<u8>>,
-    /// How often it was written, where the cluster counts that.
+    /// The version, if the cluster tracks one.
     pub version: Option<i32>,
-    /// How many children it has.
+    /// Number of children.
     pub children: usize,
-    /// Whether Kafka has it go with a broker's session.
+    /// Whether the node is ephemeral in Kafka.
     pub is_owned: bool,
 }
 
-/// The node at that place, if there is one. `since_ms`: what Kafka's brokers would say of when they started.
+/// Generates a node, or returns `None` if it does not exist. `since_ms` is reported as the brokers' start
+/// time.
 pub fn look(cluster: &impl Cluster, place: Place<'_>, client: &Client, since_ms: i64) -> Option<Seen> {
     let json = |content: Vec<u8>| Seen { data: Some(content), ..Seen::default() };
     let folder = |children| Seen { children, ..Seen::default() };
@@ -143,10 +147,11 @@ pub fn look(cluster: &impl Cluster, place: Place<'_>, client: &Client, since_ms:
         Place::Partitions(topic) => folder(cluster.partitions(topic)?.len()),
         Place::Broker(id) => {
             let Broker { endpoints, rack } = cluster.broker(id, client)?;
-            // Clients that know no endpoints speak plain text, or not at all.
+            // Clients too old for `endpoints` use `host` and `port`, and support only plaintext.
             let plain = endpoints.iter().find(|endpoint| endpoint.protocol == "PLAINTEXT");
             let registration = Registration {
-                // Listeners are called as their protocols are: clients before Kafka 0.10.2 know them by that alone.
+                // Name each listener after its protocol, because clients before Kafka 0.10.2 identify
+                // listeners that way.
                 listener_security_protocol_map: endpoints
                     .iter()
                     .map(|endpoint| (endpoint.protocol, endpoint.protocol))
@@ -193,7 +198,7 @@ pub fn look(cluster: &impl Cluster, place: Place<'_>, client: &Client, since_ms:
     })
 }
 
-/// The names of a node's children.
+/// Returns the names of a generated node's children.
 pub fn children(cluster: &impl Cluster, place: Place<'_>) -> Option<Vec<String>> {
     let numbers = |all: Vec<i32>| all.iter().map(i32::to_string).collect();
     Some(match place {
@@ -218,7 +223,7 @@ pub fn children(cluster: &impl Cluster, place: Place<'_>) -> Option<Vec<String>>
     })
 }
 
-/// Any broker does what Kafka's controller does; clients are told the first one that is up.
+/// Returns the first live broker. Any broker can handle the requests meant for Kafka's controller.
 fn controller(cluster: &impl Cluster) -> Option<i32> {
     cluster.brokers().first().copied()
 }
@@ -235,7 +240,7 @@ fn address(Endpoint { protocol, host, port }: &Endpoint) -> String {
     }
 }
 
-/// Fields in the order in which Kafka 1.1.0 writes them.
+/// A broker registration, with its fields in the order in which Kafka 1.1.0 writes them.
 #[derive(Serialize)]
 struct Registration<'a> {
     listener_security_protocol_map: BTreeMap<&'a str, &'a str>,
@@ -290,7 +295,7 @@ struct IdNode<'a> {
     id: String,
 }
 
-/// Settings as Kafka keeps them in a node.
+/// Encodes a config in Kafka's node format.
 pub fn config(config: &Config) -> Vec<u8> {
     #[derive(Serialize)]
     struct Node<'a> {
@@ -300,7 +305,7 @@ pub fn config(config: &Config) -> Vec<u8> {
     write(&Node { version: 1, config })
 }
 
-/// Texts and numbers can always be written.
+/// Serializes a node to JSON, which cannot fail for strings and numbers.
 fn write(node: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(node).unwrap_or_default()
 }

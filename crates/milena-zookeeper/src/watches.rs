@@ -1,4 +1,4 @@
-//! Who is told once when a node changes.
+//! One-time watches on nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -8,19 +8,19 @@ use std::{
 
 use crate::tree::Event;
 
-/// A connection, as the caller numbers them.
+/// A connection ID, assigned by the caller.
 pub type ConnectionId = u64;
 
-/// What of a node is watched.
+/// The kind of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
-    /// That it is there, and its data.
+    /// Watches the node's existence and data.
     Data,
-    /// That it is there, and its children.
+    /// Watches the node's existence and children.
     Children,
 }
 
-/// All watches. They belong to a connection, and go with it.
+/// All watches. A watch belongs to a connection and is removed when the connection closes.
 #[derive(Debug, Default)]
 pub struct Watches {
     by_path: BTreeMap<(Arc<str>, Of), BTreeSet<ConnectionId>>,
@@ -28,31 +28,31 @@ pub struct Watches {
     bytes: usize,
 }
 
-/// What a watch takes beside its path.
+/// Overhead per watch in bytes, excluding the path.
 const WATCH: usize = 160;
 
 impl Watches {
-    /// How many there are.
+    /// Returns the number of watches.
     pub fn len(&self) -> usize {
         self.by_connection.values().map(BTreeSet::len).sum()
     }
 
-    /// How many connections have some, and how many nodes are watched.
+    /// Returns the number of watching connections and the number of watched nodes.
     pub fn breadth(&self) -> (usize, usize) {
         (self.by_connection.len(), self.by_path.len())
     }
 
-    /// Bytes that they take.
+    /// Returns the memory usage of all watches in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether nobody watches anything.
+    /// Returns whether there are no watches.
     pub fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
 
-    /// Adds one.
+    /// Adds a watch.
     pub fn add(&mut self, connection: ConnectionId, path: &str, of: Of) {
         let path = match self.by_path.range((Arc::from(path), of)..).next() {
             Some(((known, _), _)) if **known == *path => known.clone(),
@@ -64,7 +64,7 @@ impl Watches {
         }
     }
 
-    /// Takes out those who are to be told of an event, each once.
+    /// Removes the watches that an event triggers, and returns the connections to notify.
     pub fn take(&mut self, path: &str, event: Event) -> BTreeSet<ConnectionId> {
         let all: &[Of] = match event {
             Event::Created | Event::Changed => &[Of::Data],
@@ -82,7 +82,7 @@ impl Watches {
         told
     }
 
-    /// Takes out all of a connection.
+    /// Removes all watches of a connection.
     pub fn end(&mut self, connection: ConnectionId) {
         for watch in self.by_connection.remove(&connection).unwrap_or_default() {
             self.bytes = self.bytes.saturating_sub(WATCH + watch.0.len());
@@ -95,13 +95,13 @@ impl Watches {
         }
     }
 
-    /// The nodes that are watched at a path and below.
+    /// Returns the watched paths at or below `path`.
     pub fn under(&self, path: &str) -> Vec<Arc<str>> {
         let from = (Bound::Included((Arc::from(path), Of::Data)), Bound::Unbounded);
         let mut found: Vec<Arc<str>> = Vec::new();
         for (watched, _) in self.by_path.range::<(Arc<str>, Of), _>(from).map(|(watch, _)| watch) {
             let Some(rest) = watched.strip_prefix(path) else { break };
-            // `/a-b` is between `/a` and `/a/b`.
+            // Skip siblings such as `/a-b`, which sorts between `/a` and `/a/b`.
             if (rest.is_empty() || rest.starts_with('/')) && found.last() != Some(watched) {
                 found.push(watched.clone());
             }

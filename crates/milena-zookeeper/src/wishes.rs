@@ -1,4 +1,4 @@
-//! What clients write among Kafka's nodes: most of it is a wish that the cluster is to fulfil.
+//! Translates writes to Kafka's nodes into cluster changes.
 
 use serde::Deserialize;
 
@@ -8,31 +8,32 @@ use crate::{
     view::Place,
 };
 
-/// Longest settings of a topic that is not there yet, in bytes.
+/// Maximum size in bytes of the config of a topic that does not exist yet.
 const LONGEST_DRAFT: usize = 64 * 1024;
-/// Most topics whose settings are kept before they are there.
+/// Maximum number of such configs.
 const MOST_DRAFTS: usize = 100;
 
-/// What a write comes to.
+/// The effect of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The cluster has to do something.
+    /// The cluster must apply a change.
     Wish(Wish),
-    /// Nothing has to be done.
+    /// No further action is needed.
     Done,
 }
 
-/// Settings of topics that are not there yet: Kafka's tools write them before the topic. The oldest go first.
+/// Configs of topics that do not exist yet, because Kafka's tools write the config before the topic. The
+/// oldest are evicted first.
 #[derive(Debug, Default)]
 pub struct Drafts(Vec<(String, Config)>);
 
 impl Drafts {
-    /// The settings of a topic that is to come.
+    /// Returns the config stored for a future topic.
     pub fn get(&self, topic: &str) -> Option<&Config> {
         self.0.iter().find(|(name, _)| name == topic).map(|(_, config)| config)
     }
 
-    /// The topic is there, or never will be.
+    /// Removes a topic's config after its creation succeeded or failed.
     pub fn forget(&mut self, topic: &str) {
         self.0.retain(|(name, _)| name != topic);
     }
@@ -46,10 +47,10 @@ impl Drafts {
     }
 }
 
-/// A node is made. `exists`: whether it is there.
+/// Handles a create request. `exists` is whether the node already exists.
 ///
 /// # Errors
-/// NodeExists, BadArguments, or NoAuth where nothing can be made.
+/// Returns `NodeExists`, `BadArguments`, or `NoAuth` if clients cannot create this node.
 pub fn create(
     cluster: &impl Cluster,
     drafts: &mut Drafts,
@@ -67,7 +68,7 @@ pub fn create(
             Ok(Effect::Wish(Wish::CreateTopic(name, assignment, config)))
         }
         Place::TopicConfig(_) | Place::BrokerConfig(_) => set_config(cluster, drafts, place, data),
-        // Kafka passes over a topic that is not there.
+        // Kafka ignores the deletion of a nonexistent topic.
         Place::Deletion(topic) if !cluster.has_topic(topic) => Ok(Effect::Done),
         Place::Deletion(topic) => Ok(Effect::Wish(Wish::DeleteTopic(topic.to_owned()))),
         Place::Notice => Ok(Effect::Done),
@@ -75,10 +76,10 @@ pub fn create(
     }
 }
 
-/// A node is written that is there.
+/// Handles a write to an existing node.
 ///
 /// # Errors
-/// BadArguments, or NoAuth for what clients cannot write.
+/// Returns `BadArguments`, or `NoAuth` if clients cannot write this node.
 pub fn set(
     cluster: &impl Cluster,
     drafts: &mut Drafts,
@@ -90,7 +91,7 @@ pub fn set(
             let assignment = read_assignment(data)?;
             let now = cluster.partitions(topic).ok_or(Code::NoNode)?.len();
             match assignment.len() {
-                // Kafka looks at new partitions alone.
+                // Kafka only considers added partitions.
                 same if same == now => Ok(Effect::Done),
                 fewer if fewer < now => Err(Code::BadArguments),
                 _ => Ok(Effect::Wish(Wish::GrowTopic(topic.to_owned(), assignment))),
@@ -124,7 +125,7 @@ fn set_config(
     }
 }
 
-/// `{"version":1,"partitions":{"0":[0]}}`; later versions of it say more.
+/// Parses `{"version":1,"partitions":{"0":[0]}}`. The additional fields of later versions are ignored.
 fn read_assignment(data: &[u8]) -> Result<Assignment, Code> {
     #[derive(Deserialize)]
     struct Node {
@@ -135,7 +136,7 @@ fn read_assignment(data: &[u8]) -> Result<Assignment, Code> {
     if node.partitions.is_empty() || !is_whole { Err(Code::BadArguments) } else { Ok(node.partitions) }
 }
 
-/// `{"version":1,"config":{"retention.ms":"5000"}}`.
+/// Parses `{"version":1,"config":{"retention.ms":"5000"}}`.
 fn read_config(data: &[u8]) -> Result<Config, Code> {
     #[derive(Deserialize)]
     struct Node {

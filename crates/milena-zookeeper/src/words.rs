@@ -1,17 +1,18 @@
-//! Commands of four letters, by which people and monitors ask how a ZooKeeper is.
+//! ZooKeeper's four-letter monitoring commands.
 
 use std::fmt::Write as _;
 
 use crate::{cluster::Cluster, server::Server};
 
-/// Said to be the release of ZooKeeper whose requests are answered.
+/// The reported version, which starts with the ZooKeeper release whose requests are supported.
 const VERSION: &str = concat!("3.4.10-milena-", env!("CARGO_PKG_VERSION"));
-/// Those that ZooKeeper knows, and that are not answered here.
+/// ZooKeeper commands that are not supported.
 const REFUSED: [&[u8; 4]; 10] =
     [b"conf", b"cons", b"crst", b"dump", b"gtmk", b"srst", b"stmk", b"wchc", b"wchp", b"dirs"];
 
 impl<C: Cluster> Server<C> {
-    /// The answer to such a command; none where these four bytes are the length of a frame.
+    /// Returns the response to a four-letter command, or `None` if the bytes are not a command and so are a
+    /// frame length.
     pub fn word(&self, word: [u8; 4]) -> Option<String> {
         Some(match &word {
             b"ruok" => "imok".to_owned(),

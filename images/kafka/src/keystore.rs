@@ -1,5 +1,5 @@
-//! Java's stores of keys and certificates as PEM, which is what Milena reads. JKS is read here; PKCS12, with its many ciphers, by
-//! `openssl`.
+//! Converts Java keystores and truststores to PEM, the format that Milena reads. JKS is parsed directly.
+//! PKCS12 is delegated to `openssl` because it allows many ciphers.
 
 use std::{
     io::Write as _,
@@ -14,15 +14,15 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY as SHA1, digest};
 use crate::plan::tls::Store;
 
 const JKS_MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-/// What PKCS12 begins with.
+/// The first byte of a PKCS12 file.
 const DER_SEQUENCE: u8 = 0x30;
 const SHA1_BYTES: usize = 20;
 
-/// A piece of PEM.
+/// A PEM block.
 struct Block {
     label: String,
     base64: String,
-    /// Whether it is the certificate of the store's key, where the store says so.
+    /// Whether the store associates this block with its private key.
     is_own: bool,
 }
 
@@ -37,7 +37,7 @@ impl Block {
     }
 }
 
-/// All that is in a store, with the certificate of its key before the others.
+/// Converts a store to PEM, with the private key's certificate before the other certificates.
 pub fn to_pem(store: &Store) -> Result<String, String> {
     let blocks = match store.bytes.as_slice() {
         bytes if bytes.starts_with(&JKS_MAGIC) => read_jks(bytes, &store.key_password).map_err(str::to_owned),
@@ -50,7 +50,7 @@ pub fn to_pem(store: &Store) -> Result<String, String> {
     };
     let mut blocks = blocks.map_err(|why| format!("{} cannot be read: {why}", store.name))?;
     if blocks.is_empty() {
-        return Err(format!("{} has no certificate in JKS, PKCS12 or PEM", store.name));
+        return Err(format!("{} contains no certificate in JKS, PKCS12 or PEM format", store.name));
     }
     blocks.sort_by_key(|block| !block.is_own);
     Ok(blocks.iter().map(Block::text).collect())
@@ -65,10 +65,10 @@ fn decrypted(block: Block, store: &Store) -> Result<Block, String> {
         block.text().as_bytes(),
         &store.key_password,
     )?;
-    read_pem(&text).pop().ok_or_else(|| "openssl finds no key in it".to_owned())
+    read_pem(&text).pop().ok_or_else(|| "openssl found no private key".to_owned())
 }
 
-/// As Kafka reads it: lines may have been joined.
+/// Parses PEM as leniently as Kafka does, which allows missing line breaks.
 fn read_pem(mut text: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     while let Some((before, rest)) = text.split_once("-----BEGIN ")
@@ -90,7 +90,7 @@ fn openssl(arguments: &[&str], input: &[u8], password: &str) -> Result<String, S
     let mut child = child.map_err(|error| format!("openssl: {error}"))?;
     let stdin = child.stdin.take();
     let output = thread::scope(|scope| {
-        // What it does not read, it complains of.
+        // Ignore write errors, because openssl reports incomplete input itself.
         scope.spawn(|| stdin.map(|mut stdin| stdin.write_all(input)));
         child.wait_with_output()
     });
@@ -98,18 +98,18 @@ fn openssl(arguments: &[&str], input: &[u8], password: &str) -> Result<String, S
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => {
-            Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("openssl fails").to_owned())
+            Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("openssl failed").to_owned())
         }
     }
 }
 
 fn read_jks(bytes: &[u8], key_password: &str) -> Result<Vec<Block>, &'static str> {
     let mut blocks = Vec::new();
-    for (key, certificates) in jks_entries(bytes).ok_or("it is damaged")? {
+    for (key, certificates) in jks_entries(bytes).ok_or("the JKS file is corrupt")? {
         if let Some(key) = key {
             blocks.push(Block::new(
                 "PRIVATE KEY",
-                &open_jks_key(key, key_password).ok_or("its key has another password")?,
+                &open_jks_key(key, key_password).ok_or("wrong key password")?,
                 true,
             ));
         }
@@ -118,7 +118,7 @@ fn read_jks(bytes: &[u8], key_password: &str) -> Result<Vec<Block>, &'static str
     Ok(blocks)
 }
 
-/// A protected key, if it has one, and certificates.
+/// An optional encrypted private key and its certificates.
 type JksEntry<'a> = (Option<&'a [u8]>, Vec<&'a [u8]>);
 
 fn jks_entries(bytes: &[u8]) -> Option<Vec<JksEntry<'_>>> {
@@ -126,7 +126,7 @@ fn jks_entries(bytes: &[u8]) -> Option<Vec<JksEntry<'_>>> {
         let length = usize::try_from(bytes.try_get_uint(length_bytes).ok()?).ok()?;
         bytes.split_off(..length)
     }
-    // Behind the magic and the version.
+    // Skip the magic number and the version.
     let bytes = &mut bytes.get(8..)?;
     let mut entries = Vec::new();
     for _ in 0..bytes.try_get_u32().ok()? {
@@ -140,7 +140,8 @@ fn jks_entries(bytes: &[u8]) -> Option<Vec<JksEntry<'_>>> {
     Some(entries)
 }
 
-/// Sun's key protector: a salt, the key under a stream of hashes of the password, and a hash that tells whether it was right.
+/// Decrypts a key in Sun's `KeyProtector` format: a salt, the key XORed with a stream of password hashes, and
+/// a checksum.
 fn open_jks_key(protected: &[u8], password: &str) -> Option<Vec<u8>> {
     let (algorithm_and_data, _) = der_content(protected)?;
     let (data, _) = der_content(der_content(algorithm_and_data)?.1)?;
@@ -153,7 +154,7 @@ fn open_jks_key(protected: &[u8], password: &str) -> Option<Vec<u8>> {
     (hash(&key) == check).then_some(key)
 }
 
-/// What is in the first value of DER, and what follows it.
+/// Returns the content of the first DER value and the bytes that follow it.
 fn der_content(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut rest = bytes.get(1..)?;
     let length = match rest.try_get_u8().ok()? {

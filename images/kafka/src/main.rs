@@ -1,8 +1,10 @@
-//! `milena-kafka`: what the images of Apache, Confluent and Bitnami have in them, by the name that it is called by.
+//! `milena-kafka`: a multi-call binary that emulates the entry points and scripts of the Apache, Confluent
+//! and Bitnami Kafka images. It dispatches on the name it is invoked by.
 //!
-//! [`plan`] turns their variables into the broker's settings, [`server`] runs the broker, and [`tools`] are Kafka's scripts.
+//! [`plan`] translates the images' environment variables into broker configuration, [`server`] runs the
+//! broker, and [`tools`] implements Kafka's CLI scripts.
 
-/// Prints a line. Whatever reads it may have seen enough, as `grep -q` does.
+/// Prints a line and ignores errors, because a reader such as `grep -q` may close the pipe early.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -21,7 +23,7 @@ use std::{env, path::Path, process::ExitCode};
 
 use tools::{acls, cluster, configs, consumer, groups, producer, storage, topics};
 
-/// Why a program ends early.
+/// An error message with which the program exits.
 pub struct Failure(String);
 
 impl From<String> for Failure {
@@ -36,7 +38,7 @@ impl From<&str> for Failure {
     }
 }
 
-/// What a program comes to.
+/// The result of a command.
 pub type Done<T = ()> = Result<T, Failure>;
 
 async fn run(name: &str, words: &[String]) -> Done {
@@ -59,7 +61,7 @@ async fn run(name: &str, words: &[String]) -> Done {
         "kafka-metadata-shell" => cluster::list_broker_ids(words).await,
         "kafka-storage" => storage::run(words),
         "kafka-topics" => topics::run(words).await,
-        other => Err(format!("'{other}' is none of the scripts of Kafka that this image has; `milena --help` tells what else it can do").into()),
+        other => Err(format!("'{other}' is not one of the Kafka scripts that this image supports; see `milena --help` for alternatives").into()),
     }
 }
 
@@ -72,7 +74,7 @@ fn main() -> ExitCode {
     let done = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             let done = runtime.block_on(run(name, &words));
-            // A thread may still wait for a name server.
+            // Do not wait for threads that are still blocked on a DNS lookup.
             runtime.shutdown_background();
             done
         }

@@ -1,4 +1,5 @@
-//! What a container is to do, by the settings that it was given for Kafka. Pure: files are read by a function that is handed in.
+//! Derives a container's startup plan from its Kafka configuration. Does no I/O: files are read through
+//! functions that the caller provides.
 
 pub mod guests;
 pub mod jaas;
@@ -18,26 +19,28 @@ use listeners::{Address, Listener};
 use quorum::{Quorum, Role};
 use tls::Stores;
 
-/// The image's own volume, which Docker makes where the user names none.
+/// The image's declared volume. Docker creates an anonymous volume here unless the user mounts one.
 const IMAGES_VOLUME: &str = "/var/lib/kafka/data";
-/// Where else the images keep their data; Bitnami's comes first.
+/// Other data directories that Kafka images use. Bitnami's must be first.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
-/// A volume here has its folder `data` hidden by the image's own, so the data goes beside that.
+/// If the user mounts a volume here, the image's volume hides its `data` subdirectory, so a sibling directory
+/// is used.
 const ABOVE_IMAGES_VOLUME: &str = "/var/lib/kafka";
 
-/// A file in the data directory of a container whose broker has run in another one, with the id of that one's directory.
+/// Marker file in a guest's data directory. It holds the ID of the data directory of the host that ran its
+/// broker.
 pub const GUEST_NOTE: &str = "milena-guest";
 
-/// Ends of the settings that name a class which decides who logs in, and as whom.
+/// Suffixes of config keys that name a Java class for authenticating clients or building principals.
 const LOGIN_CLASSES: [&str; 2] = ["sasl.server.callback.handler.class", "principal.builder.class"];
 
-/// What a plan needs to know of its container.
+/// Access to the container's file system.
 pub struct Surroundings<'a> {
-    /// The bytes of a file.
+    /// Reads a file.
     pub read: &'a dyn Fn(&str) -> Result<Vec<u8>, String>,
-    /// Whether a file is there, be it readable or not.
+    /// Returns whether a file exists, even if it is unreadable.
     pub exists: &'a dyn Fn(&str) -> bool,
-    /// Where something is mounted.
+    /// The mount points.
     pub mounts: &'a [String],
 }
 
@@ -51,49 +54,49 @@ impl Surroundings<'_> {
     }
 }
 
-/// What a container's volume says of its earlier starts.
+/// What a container's volume shows about earlier runs.
 #[derive(Debug, PartialEq)]
 pub enum Past {
-    /// Nothing.
+    /// There was no earlier run.
     None,
-    /// That directory has a broker's data.
+    /// This directory holds broker data.
     Data(String),
-    /// Another container has run its broker, on the data directory with that id.
+    /// The broker ran in another container, whose data directory has this ID.
     Guest(String),
 }
 
-/// All that follows from the settings.
+/// Everything derived from the configuration.
 pub struct Plan {
-    /// The broker's id.
+    /// The broker ID.
     pub id: i32,
-    /// Whether the settings say so. Brokers that share a ZooKeeper may leave it open.
+    /// Whether the ID is configured explicitly. Brokers that share a ZooKeeper may omit it.
     pub has_id: bool,
-    /// The broker's rack; empty where it has none.
+    /// The broker's rack, or empty if it has none.
     pub rack: String,
-    /// What this container is among others.
+    /// The container's role in a multi-container cluster.
     pub quorum: Quorum,
-    /// What it has been.
+    /// What the volume shows about earlier runs.
     pub past: Past,
-    /// Where clients are served; the one that brokers would use among themselves comes first.
+    /// The client listeners, with the inter-broker listener first.
     pub listeners: Vec<Listener>,
-    /// Where Kafka's controller would listen.
+    /// The address of Kafka's controller listener.
     pub controller: Option<Address>,
     /// Whether ZooKeeper is expected in this container.
     pub has_zookeeper: bool,
     /// Passwords by user.
     pub users: BTreeMap<String, String>,
-    /// Certificates.
+    /// The keystore and truststore.
     pub stores: Stores,
-    /// Where the data is.
+    /// The data directories.
     pub data_dirs: Vec<String>,
-    /// The broker's other settings.
+    /// The remaining broker config.
     pub config: BTreeMap<String, String>,
-    /// Lines for the log.
+    /// Messages to log at startup.
     pub notes: Vec<String>,
 }
 
 impl Plan {
-    /// Reads the settings. The error says what cannot work here, and what can.
+    /// Builds the plan. An error describes the unsupported configuration and an alternative.
     pub fn new(mut settings: Settings, around: &Surroundings<'_>) -> Result<Plan, String> {
         let (mut notes, mut config) = (Vec::new(), BTreeMap::new());
         let given_id = node_id(&mut settings)?;
@@ -104,13 +107,14 @@ impl Plan {
         let stores = tls::take_from(&mut settings, &mut listeners, around, &mut notes)?;
         match settings.take_first(&["cluster.id", "kraft.cluster.id"]) {
             Some(id) if is_cluster_id(&id) => drop(config.insert("cluster.id".to_owned(), id)),
-            Some(id) => {
-                notes.push(format!("the cluster's id is not '{id}': an id has 22 letters, digits, - and _"))
-            }
+            Some(id) => notes.push(format!(
+                "ignoring invalid cluster ID '{id}': expected 22 characters (letters, digits, - or _)"
+            )),
             None => {}
         }
         let rack = settings.take("broker.rack").unwrap_or_default();
-        // Empty, too: the data directory remembers it from the last start.
+        // Set the key even if it is empty, because the data directory remembers the value from the last
+        // start.
         let authorizer = settings.take("authorizer.class.name").unwrap_or_default();
         if !authorizer.is_empty() {
             config.insert("super.users".to_owned(), settings.take("super.users").unwrap_or_default());
@@ -141,20 +145,21 @@ impl Plan {
         })
     }
 
-    /// The name or address by which other containers know this one.
+    /// Returns the host name or address at which other containers reach this container.
     pub fn own_host(&self, own_ip: Option<IpAddr>) -> String {
         let known = self.quorum.own_name.clone().or(own_ip.map(|ip| ip.to_string()));
         known.unwrap_or_else(|| "localhost".to_owned())
     }
 
-    /// The listeners, where one that advertises no host has this container's.
+    /// Returns the listeners, using this container's host for those that advertise no host.
     pub fn listeners_known_as(&self, own_ip: Option<IpAddr>) -> Vec<Listener> {
         let own = self.own_host(own_ip);
         let named = |one: &Listener| Listener { advertised: one.advertised.or_host(&own), ..one.clone() };
         self.listeners.iter().map(named).collect()
     }
 
-    /// Whether the broker answers tools that ask ZooKeeper, which cannot log in.
+    /// Returns whether the broker should serve the ZooKeeper protocol. ZooKeeper clients cannot authenticate,
+    /// so this requires a cluster without access control.
     pub fn serves_zookeeper(&self) -> bool {
         self.has_zookeeper
             && !self.config.contains_key("super.users")
@@ -162,25 +167,26 @@ impl Plan {
     }
 }
 
-/// Whether a text is an id as `kafka-storage random-uuid` prints them.
+/// Returns whether the text has the format of `kafka-storage random-uuid`.
 fn is_cluster_id(text: &str) -> bool {
     text.len() == 22 && text.bytes().all(|letter| letter.is_ascii_alphanumeric() || b"-_".contains(&letter))
 }
 
 fn node_id(settings: &mut Settings) -> Result<Option<i32>, String> {
     match settings.take_first(&["node.id", "broker.id"]).as_deref() {
-        // With -1 ZooKeeper would choose one.
+        // In Kafka, -1 means that the ID is generated through ZooKeeper.
         None | Some("-1") => Ok(None),
         Some(text) => text
             .parse()
             .ok()
             .filter(|id| *id >= 0)
             .map(Some)
-            .ok_or_else(|| format!("node.id: '{text}' is no number from 0 on")),
+            .ok_or_else(|| format!("node.id: '{text}' is not a non-negative integer")),
     }
 }
 
-/// Those that are named; else a volume of the user's goes before the image's own, which cannot be told from one.
+/// Returns the configured data directories, or chooses one by the mounted volumes. Other volumes take
+/// precedence over the image's volume, because an anonymous volume there looks like a user's.
 fn data_dirs(settings: &mut Settings, around: &Surroundings<'_>, notes: &mut Vec<String>) -> Vec<String> {
     if let Some(dirs) = settings.take_first(&["log.dirs", "log.dir"]) {
         return list(&dirs).map(str::to_owned).collect();
@@ -202,13 +208,14 @@ fn data_dirs(settings: &mut Settings, around: &Surroundings<'_>, notes: &mut Vec
     };
     if has_data && dir != IMAGES_VOLUME {
         notes.push(format!(
-            "WARNING: the data is in {dir}; what {IMAGES_VOLUME} has is not read unless log.dirs names it"
+            "WARNING: using the data directory {dir}; the data in {IMAGES_VOLUME} is not read unless log.dirs lists it"
         ));
     }
     vec![dir]
 }
 
-/// Hands the broker the settings that it knows, and names the others in one line: names alone, for values may be secret.
+/// Passes supported config keys to the broker and lists the others in one note. The note omits values, which
+/// may be secret.
 fn sort_out_rest(
     settings: Settings,
     config: &mut BTreeMap<String, String>,
@@ -219,8 +226,8 @@ fn sort_out_rest(
         let is_kafkas = value.is_empty() || value.starts_with("org.apache.kafka.");
         if !is_kafkas && LOGIN_CLASSES.iter().any(|end| name.ends_with(end)) {
             return Err(format!(
-                "{written}: the Java class {value} cannot be loaded here, and logins would not be checked as it does. \
-                 Leave it out, and name users with their passwords, or ssl.principal.mapping.rules"
+                "{written}: the Java class {value} cannot be loaded, so clients would not be authenticated as intended. \
+                 Remove it, and configure users with passwords or ssl.principal.mapping.rules instead"
             ));
         }
         let Some(known) = broker_setting(&name).filter(|known| !matches!(known.effect, Effect::None(_)))
@@ -231,7 +238,7 @@ fn sort_out_rest(
         match known.check(&value) {
             Ok(()) => drop(config.insert(name, value)),
             Err(_) if known.effect != Effect::Works || value.is_empty() => ignored.push(written),
-            // Bounds have changed since the Kafka that the file was written for.
+            // Tolerate out-of-range numbers, because the file may target a Kafka version with other limits.
             Err(error) if value.parse::<i64>().is_ok() => {
                 notes.push(format!("{written} is ignored: {error}"))
             }
@@ -240,7 +247,7 @@ fn sort_out_rest(
     }
     if !ignored.is_empty() {
         ignored.sort();
-        notes.push(format!("ignored, for they have no meaning here: {}", ignored.join(", ")));
+        notes.push(format!("ignoring configs that do not apply to Milena: {}", ignored.join(", ")));
     }
     Ok(())
 }

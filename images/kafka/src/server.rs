@@ -1,4 +1,5 @@
-//! Runs the broker in a container: reads what Kafka would, starts `milena-broker` with it, and says what Kafka would say.
+//! Runs the broker in a container: reads the Kafka configuration, starts `milena-broker`, and prints the
+//! startup lines that Kafka would print.
 
 mod guest;
 mod host;
@@ -33,7 +34,7 @@ use meeting::Meeting;
 use orders::Order;
 use peers::PeerPort;
 
-/// Files of settings that the images take up where they are mounted.
+/// Config files that the Kafka images load if they are mounted.
 const MOUNTED_SETTINGS: [&str; 4] = [
     "/etc/kafka/kafka.properties",
     "/opt/bitnami/kafka/config/server.properties",
@@ -41,11 +42,13 @@ const MOUNTED_SETTINGS: [&str; 4] = [
     "/mnt/shared/config/server.properties",
 ];
 
-/// The file for `kafka-server-start` that comes with the image, and its text, which says what holds without it.
+/// Path and content of the bundled config file for `kafka-server-start`. The content only restates the
+/// defaults.
 const SHIPPED_SETTINGS: (&str, &str) =
     ("/opt/kafka/config/server.properties", include_str!("../root/opt/kafka/config/server.properties"));
 
-/// The images' own start: variables go before files, and `NAME=VALUE` behind the command before both.
+/// Runs the image's default command. Environment variables override files, and `NAME=VALUE` arguments
+/// override both.
 pub async fn run_image(words: &[String]) -> Done {
     let mut variables = variables();
     variables.extend(
@@ -64,8 +67,9 @@ pub async fn run_image(words: &[String]) -> Done {
     serve(settings).await
 }
 
-/// `kafka-server-start FILE --override NAME=VALUE`. Variables go before the files that the images' scripts write them into. Any
-/// other file goes before them, for Kafka would read nothing else.
+/// Runs `kafka-server-start FILE --override NAME=VALUE`. Environment variables override the files that the
+/// images' scripts would write them into. Any other file overrides the variables, because Kafka would read
+/// only that file.
 pub async fn start_with_file(words: &[String]) -> Done {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
@@ -89,17 +93,20 @@ pub async fn start_with_file(words: &[String]) -> Done {
     }
     let overridden = settings.overridden(&variables);
     if !overridden.is_empty() {
-        say!("milena: WARNING: ignored, for {file} or --override says otherwise: {}", overridden.join(", "));
+        say!(
+            "milena: WARNING: ignoring variables overridden by {file} or --override: {}",
+            overridden.join(", ")
+        );
     }
     serve(settings).await
 }
 
-/// The container's variables.
+/// Returns the container's environment variables.
 pub fn variables() -> BTreeMap<String, String> {
     env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
 }
 
-/// What `kafka-storage format` has left.
+/// Returns the config saved by `kafka-storage format`.
 fn formatted_settings() -> Settings {
     let mut settings = Settings::default();
     settings.set("cluster.id", &state::read(state::CLUSTER_ID).unwrap_or_default());
@@ -118,42 +125,42 @@ fn add_file(settings: &mut Settings, file: &str) -> Done {
     Ok(())
 }
 
-/// What the container's first program attends to.
+/// An event for the container's main process.
 pub enum Event {
-    /// The broker's process serves.
+    /// The broker process is ready.
     Serves,
-    /// It has ended.
+    /// The broker process has exited.
     Ended,
-    /// It is to end, and the container with this.
+    /// The broker process must stop, and the container exits with this result.
     Stop(Done),
-    /// Another program of the container asks for something.
+    /// Another program in the container sent a control request.
     Order(Order),
-    /// Another container wants its broker to run here.
+    /// Another container asks this container to run its broker.
     Joins {
-        /// Where it has one.
+        /// The guest's configured broker ID, if any.
         id: Option<i32>,
-        /// What its broker has of its own.
+        /// The guest's per-broker configuration.
         guest: Guest,
-        /// The address at which it has reached this container.
+        /// The address at which the guest reached this container.
         reached: IpAddr,
-        /// The broker's id, or why not.
+        /// Receives the broker ID or the reason for rejection.
         answer: oneshot::Sender<Result<i32, String>>,
     },
-    /// The container of that broker has gone.
+    /// The container of this broker has disconnected.
     Leaves(i32),
 }
 
-/// What ends a container. Its first process gets no signal that it does not ask for.
+/// Handlers for SIGTERM and SIGINT. As PID 1, a process receives only the signals that it handles.
 pub struct StopSignals([Signal; 2]);
 
 impl StopSignals {
-    /// From now on they are waited for.
+    /// Installs the handlers.
     pub fn install() -> Done<StopSignals> {
-        let of = |kind| signal(kind).map_err(|error| format!("cannot wait for signals: {error}"));
+        let of = |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));
         Ok(StopSignals([of(SignalKind::terminate())?, of(SignalKind::interrupt())?]))
     }
 
-    /// Ends at the next one.
+    /// Waits for the next signal.
     pub async fn wait(&mut self) {
         let [terminate, interrupt] = &mut self.0;
         tokio::select! {
@@ -172,10 +179,10 @@ async fn serve(settings: Settings) -> Done {
     let mut plan = Plan::new(settings, &Surroundings { read: &read, exists: &exists, mounts: &mounts })?;
     let formatted = state::read(state::SCRAM_USERS).unwrap_or_default();
     for (name, password) in formatted.lines().filter_map(|line| line.split_once('=')) {
-        // The settings would undo a changed password at each start.
+        // A password from the config would overwrite a changed password at every start.
         if plan.users.remove(name).is_some_and(|other| other != password) {
             plan.notes.push(format!(
-                "user {name} is given two passwords: that of --add-scram counts, at all listeners"
+                "user {name} has two different passwords; using the one from --add-scram on all listeners"
             ));
         }
     }
@@ -196,7 +203,7 @@ async fn serve(settings: Settings) -> Done {
                 guest::serve_unless_host(&plan, point, &mut meeting).await.map(|()| Some(meeting))
             }
             Role::Controller => {
-                say!("milena: brokers need no controller; here they only find each other");
+                say!("milena: brokers need no controller; this container only provides broker discovery");
                 tell_started(&plan, plan.id);
                 pending().await
             }
@@ -216,14 +223,15 @@ async fn serve(settings: Settings) -> Done {
     host::serve(&plan, (peers, own_ip), signals, (events, happened)).await
 }
 
-/// Ends with the order to stop. A container that wants to join gets no answer, and looks for the host again.
+/// Handles control requests while no broker runs here, and returns on `stop`. Join requests get no response,
+/// so those containers look for the host again.
 async fn answer_orders_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
     while let Some(event) = happened.recv().await {
         let Event::Order(order) = event else { continue };
         match order.text.as_str() {
             "stop" => {
                 order.answer(Ok(String::new()));
-                // The answer is on its way before the container ends.
+                // Yield so that the response is sent before the container exits.
                 return tokio::task::yield_now().await;
             }
             "address" if !plan.listeners.is_empty() => order.answer(open_address(&plan.listeners)),
@@ -236,7 +244,7 @@ fn tell_as_kafka(id: i32, text: &str) {
     say!("[{}] INFO [KafkaServer id={id}] {text}", jiff::Timestamp::now().strftime("%F %T,%3f"));
 }
 
-/// The lines that Testcontainers and people's scripts wait for, in the words of Kafka's releases.
+/// Prints the log lines that Testcontainers and user scripts wait for, worded as in Kafka releases.
 fn tell_started(plan: &Plan, id: i32) {
     for listener in &plan.listeners {
         tell_as_kafka(id, &format!("Awaiting socket connections on 0.0.0.0:{}.", listener.address.port));

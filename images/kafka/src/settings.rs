@@ -1,37 +1,40 @@
-//! Kafka's settings as a container is given them: in variables of three dialects, and in files. Pure.
+//! Collects a container's Kafka configuration from files and from the environment variables of the Apache,
+//! Confluent and Bitnami images. Does no I/O.
 
 use std::collections::BTreeMap;
 
-/// Variables without Kafka's prefix that say something, and the settings that they are.
+/// Relevant variables without the `KAFKA_` prefix, and their config keys.
 const OTHER_VARIABLES: [(&str, &str); 3] = [
     ("CLUSTER_ID", "cluster.id"),
     ("ALLOW_PLAINTEXT_LISTENER", "allow.plaintext.listener"),
     ("JMX_PORT", "jmx.port"),
 ];
 
-/// A value, and the name by which the user knows it.
+/// A config value, and its key as the user wrote it.
 #[derive(Clone)]
 struct Given {
     value: String,
     written: String,
 }
 
-/// Settings by name. Whoever understands one takes it out; what is left is the broker's, or has no meaning.
+/// Config values by key. Each part of the plan removes the keys that it handles. The rest are passed to the
+/// broker or ignored.
 #[derive(Clone, Default)]
 pub struct Settings {
     all: BTreeMap<String, Given>,
-    /// Whether they are written for Bitnami's image, which has defaults of its own: some begin with `KAFKA_CFG_`.
+    /// Whether any variable starts with `KAFKA_CFG_`, which selects the defaults of Bitnami's image.
     pub for_bitnami: bool,
 }
 
-/// The images spell `.`, `_` and `-` differently, and no two settings differ by them alone.
+/// Normalizes a key. The images encode `.`, `_` and `-` differently, and no two keys differ only in these
+/// characters.
 fn normal(name: &str) -> String {
     let parts = name.split(['.', '_', '-']).filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(".").to_ascii_lowercase()
 }
 
 impl Settings {
-    /// Says a setting anew, as a file does.
+    /// Sets a value, replacing any earlier value.
     pub fn set(&mut self, name: &str, value: &str) {
         self.put(name, value, name);
     }
@@ -40,7 +43,8 @@ impl Settings {
         self.all.insert(normal(name), Given { value: value.trim().to_owned(), written: written.to_owned() });
     }
 
-    /// Lays variables over what is there. `KAFKA_CFG_X` goes before `KAFKA_X`; an empty one says nothing.
+    /// Applies environment variables over the current values. `KAFKA_CFG_X` overrides `KAFKA_X`, and empty
+    /// variables are ignored.
     pub fn add_variables(&mut self, variables: &BTreeMap<String, String>) {
         let said = || variables.iter().filter(|(_, value)| !value.trim().is_empty());
         for (variable, value) in said().filter(|(variable, _)| !variable.starts_with("KAFKA_CFG_")) {
@@ -57,7 +61,7 @@ impl Settings {
         }
     }
 
-    /// The variables whose settings have other values by now.
+    /// Returns the variables whose values have been overridden.
     pub fn overridden(&self, variables: &BTreeMap<String, String>) -> Vec<String> {
         let mut alone = Settings::default();
         alone.add_variables(variables);
@@ -65,34 +69,34 @@ impl Settings {
         differing.map(|(_, written, _)| written).collect()
     }
 
-    /// A setting's value, unless it is empty.
+    /// Returns a value unless it is empty.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all.get(&normal(name)).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// The same, which is understood with that.
+    /// Removes a key, and returns its value unless it is empty.
     pub fn take(&mut self, name: &str) -> Option<String> {
         self.all.remove(&normal(name)).map(|given| given.value).filter(|value| !value.is_empty())
     }
 
-    /// Takes all of these names for one thing; the first that is there counts.
+    /// Removes all these synonymous keys and returns the first value found.
     pub fn take_first(&mut self, names: &[&str]) -> Option<String> {
         names.iter().fold(None, |found, name| found.or(self.take(name)))
     }
 
-    /// Takes the values of all settings whose names end so.
+    /// Removes all keys with this suffix and returns their values.
     pub fn take_ending(&mut self, end: &str) -> Vec<String> {
         let names: Vec<String> = self.all.keys().filter(|name| name.ends_with(end)).cloned().collect();
         names.iter().filter_map(|name| self.take(name)).collect()
     }
 
-    /// What nobody has taken: each name, the name as it was written, and the value.
+    /// Returns the remaining entries as normalized key, original key and value.
     pub fn into_rest(self) -> impl Iterator<Item = (String, String, String)> {
         self.all.into_iter().map(|(name, given)| (name, given.written, given.value))
     }
 }
 
-/// The parts of a list with commas.
+/// Splits a comma-separated list.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }

@@ -1,4 +1,4 @@
-//! What the programs of one container leave for each other, in a folder under `/tmp`.
+//! State that the programs in one container share through a directory under `/tmp`.
 
 use std::{
     env,
@@ -8,28 +8,29 @@ use std::{
     path::PathBuf,
 };
 
-/// Users of `kafka-storage format --add-scram`, and of `kafka-configs` before the start: `NAME=PASSWORD` a line.
+/// File of users added by `kafka-storage format --add-scram`, or by `kafka-configs` before startup. Each line
+/// is `NAME=PASSWORD`.
 pub const SCRAM_USERS: &str = "scram-users";
-/// The id that `kafka-storage format` was given.
+/// File with the cluster ID passed to `kafka-storage format`.
 pub const CLUSTER_ID: &str = "cluster-id";
 
-/// Where the file of that name is.
+/// Returns the path of a state file.
 pub fn path(name: &str) -> PathBuf {
     env::temp_dir().join("milena-kafka").join(name)
 }
 
-/// The same, in a folder that is there.
+/// Returns the path of a state file after creating its directory and removing any existing file.
 pub fn new_path(name: &str) -> Result<PathBuf, String> {
     let dir = path("");
-    // The broker may be another user, and has to reach its keys.
+    // The broker may run as another user and must be able to reach its key files.
     let made = DirBuilder::new().recursive(true).mode(0o711).create(&dir);
-    made.map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
+    made.map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
     let file = path(name);
     let _ = fs::remove_file(&file);
     Ok(file)
 }
 
-/// Writes a file that only its owner reads.
+/// Writes a state file that only its owner can read.
 pub fn write(name: &str, text: &str) -> Result<PathBuf, String> {
     let file = new_path(name)?;
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file);
@@ -38,7 +39,7 @@ pub fn write(name: &str, text: &str) -> Result<PathBuf, String> {
     Ok(file)
 }
 
-/// What was written, if it was.
+/// Returns the content of a state file, if it exists.
 pub fn read(name: &str) -> Option<String> {
     fs::read_to_string(path(name)).ok()
 }

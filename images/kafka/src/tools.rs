@@ -1,4 +1,5 @@
-//! Kafka's scripts, with their options and their output, as health checks and containers that make topics call them.
+//! Reimplements Kafka's CLI scripts, with the options and output that health checks and topic setup
+//! containers rely on.
 
 pub mod acls;
 pub mod cluster;
@@ -37,18 +38,19 @@ use crate::{
 use discovery::Found;
 use flags::Flags;
 
-/// As Kafka's tools do, these wait so long for a broker that is still starting.
+/// Default wait for a broker that is still starting, as in Kafka's tools.
 const USUAL_PATIENCE: Duration = Duration::from_secs(60);
-/// Confluent's `configure` writes the container's variables into this file, and start scripts give it to tools.
+/// The file to which Confluent's `configure` writes the container's variables. Start scripts pass it to the
+/// tools.
 const SETTINGS_OF_VARIABLES: &str = "/etc/kafka/kafka.properties";
-/// Before they look again for what is not there yet.
+/// Delay between polls.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The options by which every tool finds its cluster; `=` behind one: it takes a value.
+/// The connection options that all tools accept. A trailing `=` marks an option that takes a value.
 const CONNECTION_OPTIONS: &str =
     "bootstrap-server= broker-list= zookeeper= bootstrap-controller= command-config= command-property=";
 
-/// Exceptions whose names are not those of their errors. Scripts look for them in what a tool prints.
+/// Java exception names that differ from their error code names. Scripts search tool output for them.
 const EXCEPTIONS: [(ResponseError, &str); 7] = [
     (ResponseError::TopicAlreadyExists, "TopicExists"),
     (ResponseError::InvalidTopicException, "InvalidTopic"),
@@ -72,7 +74,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Reads a tool's words: its own options, and those of the connection.
+/// Parses a tool's arguments: its own options and the connection options.
 fn parse(words: &[String], own: &str) -> Done<Flags> {
     let options = format!("{own} {CONNECTION_OPTIONS}");
     match words.first().map(String::as_str) {
@@ -83,7 +85,8 @@ fn parse(words: &[String], own: &str) -> Done<Flags> {
     std::process::exit(0)
 }
 
-/// The client's settings: of the file that one of these options names, and of the pairs behind the others.
+/// Builds the client config from the file named by an option in `files` and the `NAME=VALUE` options in
+/// `pairs`.
 fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> Done<Properties> {
     let file = ["command-config"].iter().chain(files).find_map(|option| flags.value(option));
     let mut properties = file.map(|file| Properties::read(Path::new(file))).transpose()?.unwrap_or_default();
@@ -100,7 +103,7 @@ fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> Done<Proper
     Ok(properties)
 }
 
-/// What the container's variables say.
+/// Returns the config defined by the container's environment variables.
 fn container_settings() -> Settings {
     let mut settings = Settings::default();
     settings.add_variables(&variables());
@@ -138,7 +141,7 @@ async fn connect_with(flags: &Flags, mut properties: Properties) -> Done<Cluster
     }
 }
 
-/// Where the brokers are, for a tool that is not told with `--bootstrap-server`.
+/// Locates the brokers if `--bootstrap-server` is not given.
 async fn find_brokers(flags: &Flags, properties: &Properties) -> Done<Found> {
     if let Some(zookeeper) = flags.value("zookeeper") {
         let said = properties.get("default.api.timeout.ms").and_then(|text| text.parse().ok());
@@ -147,14 +150,14 @@ async fn find_brokers(flags: &Flags, properties: &Properties) -> Done<Found> {
     }
     if flags.has("bootstrap-controller") {
         return Ok(Found::Own(orders::send("address").await.map_err(|Failure(why)| {
-            format!("--bootstrap-controller stands for the broker beside this tool, but {why}: say --bootstrap-server HOST:PORT")
+            format!("--bootstrap-controller connects to this container's broker, but {why}: use --bootstrap-server HOST:PORT")
         })?));
     }
     let servers = properties.get("bootstrap.servers").ok_or("--bootstrap-server must be specified")?;
     Ok(Found::Listed(servers.to_owned()))
 }
 
-/// Addresses with `localhost` where they name no host, as Java takes `:9092`.
+/// Fills in `localhost` for addresses without a host, such as `:9092`, as Java does.
 fn with_hosts(addresses: &str) -> String {
     let with_host = |address: &str| match address.rsplit_once(':') {
         Some((before, port)) if before.is_empty() || before.ends_with("://") => format!("localhost:{port}"),
@@ -163,7 +166,7 @@ fn with_hosts(addresses: &str) -> String {
     list(addresses).map(with_host).collect::<Vec<_>>().join(",")
 }
 
-/// Java's clients look into the file of `KAFKA_OPTS` where their settings have no login.
+/// Falls back to the JAAS file in `KAFKA_OPTS` if the client config has no credentials, as Java clients do.
 fn add_login_of_jaas_file(properties: &mut Properties) -> Done {
     let needs_login =
         properties.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"))
@@ -182,7 +185,7 @@ fn add_login_of_jaas_file(properties: &mut Properties) -> Done {
     Ok(())
 }
 
-/// Puts what is in Java's stores into the settings themselves, as PEM.
+/// Replaces references to Java keystores and truststores with inline PEM.
 fn open_stores(properties: &mut Properties) -> Done {
     let said = properties.clone();
     for (kind, setting) in [("keystore", "ssl.keystore.key"), ("truststore", "ssl.truststore.certificates")] {
@@ -194,7 +197,7 @@ fn open_stores(properties: &mut Properties) -> Done {
         let bytes = std::fs::read(name).map_err(|error| format!("{name} cannot be read: {error}"))?;
         properties
             .set(setting, keystore::to_pem(&Store { name: name.to_owned(), bytes, password, key_password })?);
-        // The file would be read, too.
+        // Otherwise the original file would also be read.
         properties.set(&format!("ssl.{kind}.location"), "/dev/null");
         properties.set(&format!("ssl.{kind}.type"), "PEM");
         properties.set("ssl.key.password", "");
@@ -202,7 +205,7 @@ fn open_stores(properties: &mut Properties) -> Done {
     Ok(())
 }
 
-/// Reaches the broker at its port in this container, whatever it advertises.
+/// A dialer that connects to the broker's port in this container, ignoring the advertised address.
 struct OwnContainer(Vec<Endpoint>);
 
 impl Dial for OwnContainer {
@@ -211,14 +214,14 @@ impl Dial for OwnContainer {
     }
 }
 
-/// What matches whole names, as Kafka's tools take it: a comma is `|`.
+/// Compiles a regex that matches whole names. As in Kafka's tools, a comma means `|`.
 fn name_pattern(text: &str) -> Done<Regex> {
     let pattern = text.replace(',', "|").replace(' ', "");
     Ok(Regex::new(&format!("^(?:{})$", pattern.trim_matches(['"', '\''])))
         .map_err(|error| format!("{text} is an invalid regex: {error}"))?)
 }
 
-/// The topics whose names match, or all, by name.
+/// Returns the topics that match `pattern`, or all topics, sorted by name.
 async fn topics_matching(cluster: &Cluster, pattern: Option<&str>) -> Done<Vec<Topic>> {
     let pattern = pattern.map(name_pattern).transpose()?;
     let mut topics = cluster.topics().await?;
@@ -227,7 +230,7 @@ async fn topics_matching(cluster: &Cluster, pattern: Option<&str>) -> Done<Vec<T
     Ok(topics)
 }
 
-/// Waits for a topic as Kafka's clients do, which has the broker make it if it may.
+/// Waits for a topic as Kafka clients do, which creates it if auto-creation is enabled.
 async fn wait_for_topic(cluster: &Cluster, name: &str) -> Done<Topic> {
     let topic =
         MetadataRequestTopic::default().with_name(Some(StrBytes::from_string(name.to_owned()).into()));
@@ -242,7 +245,7 @@ async fn wait_for_topic(cluster: &Cluster, name: &str) -> Done<Topic> {
     }
 }
 
-/// Numbers with commas between them.
+/// Joins numbers with commas.
 fn joined(numbers: &[i32]) -> String {
     numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

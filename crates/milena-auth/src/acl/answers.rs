@@ -1,8 +1,8 @@
-//! What Kubernetes RBAC has answered of one user's rights.
+//! Caches Kubernetes RBAC decisions for one user.
 //!
-//! Each question is whether the user may do one operation, on all names or on one. What is allowed is asked again now and
-//! then while the user is connected, and holds until another answer comes; what is not allowed is forgotten soon, and
-//! asked when it is needed.
+//! Each access review asks whether the user may perform one operation, either on all resources of a type or
+//! on one resource. A grant is refreshed periodically while the user is connected, and stays valid until a
+//! new decision replaces it. A denial expires quickly and is reviewed again on demand.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -10,32 +10,32 @@ use milena_crds::user::{AclOperation, AclResourceType};
 
 use super::operations::implying;
 
-/// What is allowed is asked again after so long.
+/// Age at which a grant is refreshed.
 pub const ALLOWED_FOR: Duration = Duration::from_secs(45);
-/// What is not allowed is forgotten after so long.
+/// Age at which a denial expires.
 pub const REFUSED_FOR: Duration = Duration::from_secs(5);
-/// What is allowed and was not needed for so long is forgotten.
+/// Idle time after which an unused grant is evicted.
 pub const KEPT_FOR: Duration = Duration::from_secs(600);
 
-/// Whether a user may do an operation.
+/// An RBAC query: whether a user may perform an operation on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Question {
-    /// The operation: a verb in lower case.
+    /// The operation. Its lowercase name is the RBAC verb.
     pub operation: AclOperation,
-    /// The resource.
+    /// The resource type.
     pub kind: AclResourceType,
-    /// Its name; none: all of that kind.
+    /// The resource name, or `None` for all resources of the type.
     pub name: Option<Arc<str>>,
 }
 
-/// Times are those since any fixed moment.
+/// A cached decision. `since` is relative to an arbitrary fixed instant.
 #[derive(Clone, Copy, Debug)]
 struct Answer {
     allowed: bool,
     since: Duration,
 }
 
-/// The answers to all questions about one user.
+/// The cached RBAC decisions for one user.
 #[derive(Debug, Default)]
 pub struct Answers {
     of: HashMap<(AclResourceType, AclOperation), Names>,
@@ -45,12 +45,12 @@ pub struct Answers {
 struct Names {
     all: Option<Answer>,
     some: HashMap<Arc<str>, Answer>,
-    /// When one of them was needed last.
+    /// When any of these decisions was last needed.
     needed: Duration,
 }
 
 impl Answers {
-    /// Whether the user may do an operation; none where that is not known. A lookup: nothing is allocated.
+    /// Returns whether the user may perform an operation, or `None` on a cache miss. Does not allocate.
     #[must_use]
     pub fn may(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Option<bool> {
         let mut known = true;
@@ -66,7 +66,7 @@ impl Answers {
         known.then_some(false)
     }
 
-    /// What is to be asked first to know whether the user may do an operation: whether that is so on all names.
+    /// Returns the uncached reviews that cover all resources of the type. Callers run these first.
     #[must_use]
     pub fn open_of_all(&self, operation: AclOperation, kind: AclResourceType) -> Vec<Question> {
         let is_open = |operation: &&AclOperation| {
@@ -76,7 +76,7 @@ impl Answers {
         open.map(|operation| Question { operation: *operation, kind, name: None }).collect()
     }
 
-    /// What is to be asked then: whether that is so on that name.
+    /// Returns the reviews still needed for one resource after those from [`Self::open_of_all`] have run.
     #[must_use]
     pub fn open_of_one(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Vec<Question> {
         if self.may(operation, kind, name).is_some() {
@@ -89,14 +89,14 @@ impl Answers {
         open.map(|operation| Question { operation: *operation, kind, name: Some(Arc::from(name)) }).collect()
     }
 
-    /// Notes that answers about an operation are needed.
+    /// Marks the decisions for an operation as in use, which delays their eviction.
     pub fn need(&mut self, operation: AclOperation, kind: AclResourceType, now: Duration) {
         for operation in implying(operation) {
             self.of.entry((kind, *operation)).or_default().needed = now;
         }
     }
 
-    /// Notes an answer; says whether what was known before was another one.
+    /// Records a decision. Returns whether it reverses a cached decision.
     pub fn note(&mut self, question: &Question, allowed: bool, now: Duration) -> bool {
         let names = self.of.entry((question.kind, question.operation)).or_default();
         let answer = Answer { allowed, since: now };
@@ -107,7 +107,7 @@ impl Answers {
         former.is_some_and(|former| former.allowed != allowed)
     }
 
-    /// Forgets what is old; says whether there was anything that was not allowed.
+    /// Evicts expired denials and idle entries. Returns whether any denial expired.
     pub fn forget(&mut self, now: Duration) -> bool {
         let is_old = |answer: &Answer| !answer.allowed && now >= answer.since + REFUSED_FOR;
         let mut refused = false;
@@ -121,7 +121,7 @@ impl Answers {
         refused
     }
 
-    /// What is allowed and to be asked again.
+    /// Returns the grants that are due for a refresh.
     #[must_use]
     pub fn due(&self, now: Duration) -> Vec<Question> {
         let is_due = |answer: &Answer| answer.allowed && now >= answer.since + ALLOWED_FOR;
@@ -135,7 +135,7 @@ impl Answers {
         due
     }
 
-    /// What is allowed.
+    /// Returns all cached grants.
     pub fn allowed(&self) -> impl Iterator<Item = Question> + '_ {
         self.of.iter().flat_map(|((kind, operation), names)| {
             let all = names.all.filter(|answer| answer.allowed).map(|_| None);
@@ -154,7 +154,7 @@ mod tests {
 
     const START: Duration = Duration::from_secs(1000);
 
-    /// Asks what is open, of an API server that allows this and nothing else.
+    /// Runs the missing reviews against a fake API server that grants only `allowed`. Returns their count.
     fn ask(answers: &mut Answers, operation: AclOperation, name: &str, allowed: &[Question]) -> usize {
         answers.need(operation, Topic, START);
         let mut asked = 0;
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(ask(&mut answers, Write, "a", &[question(Write, None)]), 1);
         assert_eq!(answers.may(Write, Topic, "b"), Some(true));
         assert_eq!(answers.may(Read, Topic, "b"), None);
-        // Who may write may describe.
+        // `Write` implies `Describe`.
         assert_eq!(answers.may(Describe, Topic, "b"), Some(true));
     }
 
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(answers.may(Read, Topic, "b"), None);
         assert_eq!(ask(&mut answers, Read, "b", &allowed), 1);
         assert_eq!(answers.may(Read, Topic, "b"), Some(false));
-        // Four more operations would allow to describe, on all names and on this one.
+        // Four more operations imply `Describe`. Each is reviewed for all topics and for this topic.
         assert_eq!(ask(&mut answers, Describe, "b", &allowed), 8);
         assert_eq!(answers.may(Describe, Topic, "b"), Some(false));
     }
@@ -205,7 +205,7 @@ mod tests {
         let mut answers = Answers::default();
         ask(&mut answers, Read, "a", &[question(Read, Some("a"))]);
         assert!(!answers.forget(START) && answers.due(START).is_empty());
-        assert!(answers.forget(START + REFUSED_FOR), "that they may not read all");
+        assert!(answers.forget(START + REFUSED_FOR), "the denial for all topics expires");
         assert_eq!(answers.may(Read, Topic, "a"), Some(true));
         let later = START + ALLOWED_FOR;
         assert_eq!(answers.due(later), [question(Read, Some("a"))]);

@@ -1,32 +1,32 @@
-//! Single rules as Kafka's clients name them, and how they lie in KafkaUsers.
+//! ACL bindings as Kafka's admin API represents them, and their conversion to and from KafkaUser rules.
 
 use milena_crds::user::{AclOperation, AclPatternType, AclPermission, AclResource, AclResourceType, AclRule};
 
 use super::names::EVERY;
 
-/// Kafka's name of the cluster among resources.
+/// Name of the cluster resource in Kafka ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// One operation that one user may or may not do.
+/// An ACL binding: allows or denies one operation for one user.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Binding {
-    /// Kind of the resource.
+    /// The resource type.
     pub kind: AclResourceType,
-    /// Its name.
+    /// The resource name.
     pub name: String,
-    /// Whether names that begin so are meant, too.
+    /// Whether `name` is a literal name or a prefix.
     pub pattern: AclPatternType,
-    /// The user, `*` for everybody.
+    /// The user name, or `*` for all users.
     pub user: String,
-    /// From which address; `*` for any.
+    /// The client address, or `*` for any address.
     pub host: String,
-    /// What.
+    /// The operation.
     pub operation: AclOperation,
-    /// Whether that is allowed.
+    /// Whether the operation is allowed or denied.
     pub permission: AclPermission,
 }
 
-/// Kafka's name of a resource; none for one without a name that needs one.
+/// Returns the Kafka name of a resource, or `None` if it requires a name and has none.
 pub(super) fn name_of(resource: &AclResource) -> Option<&str> {
     match (&resource.name, resource.kind) {
         (Some(name), _) => Some(name),
@@ -35,7 +35,7 @@ pub(super) fn name_of(resource: &AclResource) -> Option<&str> {
     }
 }
 
-/// The rules of a user one by one.
+/// Expands a user's rules into one binding per operation.
 pub fn bindings<'a>(user: &'a str, rules: &'a [AclRule]) -> impl Iterator<Item = Binding> + 'a {
     rules.iter().filter_map(|rule| Some((rule, name_of(&rule.resource)?))).flat_map(move |(rule, name)| {
         rule.operations.iter().map(move |operation| Binding {
@@ -50,7 +50,7 @@ pub fn bindings<'a>(user: &'a str, rules: &'a [AclRule]) -> impl Iterator<Item =
     })
 }
 
-/// Adds a rule to those of its user, unless it is there already.
+/// Adds a binding to a user's rules unless they already contain it.
 pub fn add_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
     match rules.iter_mut().find(|rule| is_of(rule, binding)) {
         Some(rule) if rule.operations.contains(&binding.operation) => {}
@@ -64,7 +64,7 @@ pub fn add_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
     }
 }
 
-/// Takes a rule from those of its user.
+/// Removes a binding from a user's rules.
 pub fn remove_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
     for rule in rules.iter_mut().filter(|rule| is_of(rule, binding)) {
         rule.operations.retain(|operation| *operation != binding.operation);
@@ -72,7 +72,7 @@ pub fn remove_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
     rules.retain(|rule| !rule.operations.is_empty());
 }
 
-/// Whether they differ in their operation at most.
+/// Returns whether the rule and the binding are equal apart from their operations.
 fn is_of(rule: &AclRule, binding: &Binding) -> bool {
     rule.resource.kind == binding.kind
         && rule.resource.pattern_type == binding.pattern
@@ -81,45 +81,45 @@ fn is_of(rule: &AclRule, binding: &Binding) -> bool {
         && rule.kind == binding.permission
 }
 
-/// The user whom Kafka calls `User:alice`; none for a principal of another kind.
+/// Returns `alice` for the principal `User:alice`, or `None` for other principal types.
 #[must_use]
 pub fn user_of_principal(principal: &str) -> Option<&str> {
     principal.strip_prefix("User:")
 }
 
-/// Which rules a client asks for. What is left out does not matter.
+/// Selects ACL bindings. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Kind of the resource.
+    /// The resource type.
     pub kind: Option<AclResourceType>,
-    /// Its name.
+    /// The resource name.
     pub name: Option<String>,
     /// How names are compared.
     pub pattern: PatternFilter,
-    /// The principal, as Kafka names it.
+    /// The principal, such as `User:alice`.
     pub principal: Option<String>,
-    /// From which address.
+    /// The client address.
     pub host: Option<String>,
-    /// What.
+    /// The operation.
     pub operation: Option<AclOperation>,
-    /// Whether that is allowed.
+    /// Whether the operation is allowed or denied.
     pub permission: Option<AclPermission>,
 }
 
-/// How the name in a filter is compared with that of a rule.
+/// How a filter's resource name is compared with a binding's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// It is the rule's own.
+    /// The names must be equal; the pattern type is ignored.
     #[default]
     Any,
-    /// The rule is about the resource of that name.
+    /// The binding must apply to the named resource: literally, by prefix or by wildcard.
     Match,
-    /// It is the rule's own, which has that type.
+    /// The names must be equal, and the binding must have this pattern type.
     Only(AclPatternType),
 }
 
 impl Filter {
-    /// Whether a rule is asked for.
+    /// Returns whether the filter selects the binding.
     #[must_use]
     pub fn matches(&self, binding: &Binding) -> bool {
         fn fits<T: PartialEq>(wanted: Option<T>, is: &T) -> bool {

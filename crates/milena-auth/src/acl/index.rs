@@ -1,4 +1,4 @@
-//! All rules of a cluster.
+//! The index of all ACLs in a cluster.
 
 use std::{
     net::IpAddr,
@@ -14,19 +14,21 @@ use super::{
     operations::{Rights, Verdict},
 };
 
-/// Any name: whoever may do something with no matter what may do it with this.
+/// Placeholder resource name, as in Kafka's authorizer, for checking whether a wildcard rule allows an
+/// operation.
 pub const ANY_NAME: &str = "hardcode";
 
-/// The rules of all users. A change makes a new one, which shares the rules of all other users with the old one.
+/// The ACLs of all users. Clones are cheap, and a modified clone shares all unchanged rules with the
+/// original.
 #[derive(Clone, Debug, Default)]
 pub struct Acls {
     users: HashMap<Arc<str>, Arc<UserRules>>,
-    /// How many rules name a resource, whoever they are for.
+    /// Number of rules, across all users, for each literal resource name.
     exact: HashMap<(AclResourceType, Arc<str>), usize>,
     prefixes: OrdMap<(AclResourceType, Arc<str>), usize>,
 }
 
-/// What is said to one user.
+/// One user's rules, indexed by resource type.
 #[derive(Debug, Default)]
 struct UserRules {
     rules: Vec<AclRule>,
@@ -57,7 +59,7 @@ impl UserRules {
     }
 }
 
-/// None for a rule that nobody can meet: its host is no address.
+/// Parses a rule. Returns `None` if it can never match, for example because its host is not an IP address.
 fn said(rule: &AclRule) -> Option<Said<'_>> {
     let host = match rule.host.as_str() {
         EVERY => None,
@@ -68,7 +70,7 @@ fn said(rule: &AclRule) -> Option<Said<'_>> {
 }
 
 impl Acls {
-    /// Puts these rules in the place of a user's; `*` is everybody.
+    /// Replaces a user's rules. The user `*` stands for all users.
     pub fn set(&mut self, user: &str, rules: Vec<AclRule>) {
         let former = match rules.is_empty() {
             true => self.users.remove(user),
@@ -106,15 +108,15 @@ impl Acls {
         }
     }
 
-    /// What is said to a user.
+    /// Returns the rules that apply to a user.
     #[must_use]
     pub fn of_user(&self, user: &str) -> OfUser {
         let rules = |user: &str| self.users.get(user).unwrap_or(&NOTHING).clone();
         OfUser { own: rules(user), everybodys: rules(EVERY) }
     }
 
-    /// Whether any rule, whoever it is for, is about the resource of that name: where there is none, everybody may do
-    /// everything if `allow.everyone.if.no.acl.found` says so.
+    /// Returns whether any user has a rule for the named resource. If not, `allow.everyone.if.no.acl.found`
+    /// decides access to it.
     #[must_use]
     pub fn has_rule_for(&self, kind: AclResourceType, name: &str) -> bool {
         let exact = |name: &str| self.exact.contains_key(&(kind, Arc::from(name)));
@@ -132,12 +134,12 @@ impl Acls {
             if upto.starts_with(&**prefix) {
                 return true;
             }
-            // What begins as the name does sorts before what both have in common, or is that.
+            // Any matching prefix sorts at or before the common prefix of these two strings.
             upto = common(upto, prefix);
         }
     }
 
-    /// The rules of each user.
+    /// Returns the rules of each user.
     pub fn rules(&self) -> impl Iterator<Item = (&Arc<str>, &[AclRule])> {
         self.users.iter().map(|(user, rules)| (user, rules.rules.as_slice()))
     }
@@ -148,14 +150,14 @@ fn key(rule: &AclRule) -> Option<(AclPatternType, (AclResourceType, Arc<str>))> 
     Some((rule.resource.pattern_type, (rule.resource.kind, Arc::from(name))))
 }
 
-/// What both begin with.
+/// Returns the longest common prefix of two strings.
 fn common<'a>(one: &'a str, other: &str) -> &'a str {
     let mut same = one.char_indices().zip(other.chars()).skip_while(|((_, a), b)| a == b);
     let end = same.next().map_or(one.len().min(other.len()), |((index, _), _)| index);
     one.get(..end).unwrap_or_default()
 }
 
-/// What is said to one user, by name or as to everybody.
+/// The rules that apply to one user: the user's own and those for `*`.
 #[derive(Clone, Debug)]
 pub struct OfUser {
     own: Arc<UserRules>,
@@ -163,13 +165,13 @@ pub struct OfUser {
 }
 
 impl OfUser {
-    /// What is said of the resource of that name, to the user at that address. A lookup: nothing is allocated.
+    /// Returns the user's permissions on the named resource when connecting from `host`. Does not allocate.
     #[must_use]
     pub fn rights(&self, host: IpAddr, kind: AclResourceType, name: &str) -> Rights {
         self.own.names(kind).of(name, host) | self.everybodys.names(kind).of(name, host)
     }
 
-    /// Whether an operation is allowed on any resource of that kind, whatever its name.
+    /// Returns whether the operation is allowed on at least one resource of the type.
     #[must_use]
     pub fn allows_any(&self, host: IpAddr, kind: AclResourceType, operation: AclOperation) -> bool {
         let (own, everybodys) = (self.own.names(kind), self.everybodys.names(kind));

@@ -1,5 +1,5 @@
-//! What Kubernetes RBAC has allowed to whom, for when nobody can be asked: in an outage of the API server its last answers hold,
-//! also for a client that comes back and for a broker that has started anew.
+//! The last known Kubernetes RBAC grants of all users. They stay in effect during an API server outage, even
+//! if a client reconnects or the broker restarts.
 
 use std::collections::HashMap;
 
@@ -8,36 +8,37 @@ use serde::{Deserialize, Serialize};
 
 use super::answers::Question;
 
-/// What was not confirmed for so many hours before the newest answer is forgotten. In an outage no hour passes here.
+/// Hours for which an unconfirmed grant is kept. Age is measured against the newest decision, so grants do
+/// not expire during an outage.
 const KEPT_FOR: u64 = 24;
 
-/// The answers of all users, by user. Only what is allowed is in it.
+/// The last known grants, by user. Denials are not stored.
 #[derive(Debug, Default)]
 pub struct LastAnswers {
     of: HashMap<String, HashMap<Question, u64>>,
     newest: u64,
 }
 
-/// An answer as it is kept on disk.
+/// The on-disk form of a grant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LastAnswer {
     user: String,
     operation: AclOperation,
     kind: AclResourceType,
     name: Option<String>,
-    /// When it was given, in hours since 1970.
+    /// When the grant was last confirmed, in hours since the Unix epoch.
     hour: u64,
 }
 
 impl LastAnswers {
-    /// Whether this was allowed when it was asked last.
+    /// Returns whether the most recent decision on this review was a grant.
     #[must_use]
     pub fn allows(&self, user: &str, question: &Question) -> bool {
         self.of.get(user).is_some_and(|known| known.contains_key(question))
     }
 
-    /// Notes an answer of that hour; says whether there is something new to keep, which is once an hour at most for one that is
-    /// given again and again.
+    /// Records a decision made in `hour`. Returns whether the state changed and should be saved. Repeating
+    /// the same grant causes at most one change per hour.
     pub fn note(&mut self, user: &str, question: &Question, allowed: bool, hour: u64) -> bool {
         self.newest = self.newest.max(hour);
         if !allowed {
@@ -50,7 +51,7 @@ impl LastAnswers {
         true
     }
 
-    /// Everything that is still worth keeping; the rest is forgotten.
+    /// Evicts expired grants and returns the rest for saving.
     pub fn kept(&mut self) -> Vec<LastAnswer> {
         let newest = self.newest;
         self.of.retain(|_, known| {
@@ -96,11 +97,11 @@ mod tests {
     fn what_was_allowed_last_is_known() {
         let mut answers = LastAnswers::default();
         assert!(answers.note("a", &read("orders"), true, 1));
-        assert!(!answers.note("a", &read("orders"), true, 1), "nothing new");
+        assert!(!answers.note("a", &read("orders"), true, 1), "unchanged");
         assert!(!answers.note("a", &read("bills"), false, 1));
         assert!(answers.allows("a", &read("orders")) && !answers.allows("a", &read("bills")));
         assert!(!answers.allows("a", &read("")) && !answers.allows("b", &read("orders")));
-        assert!(answers.note("a", &read("orders"), false, 1), "it was taken away");
+        assert!(answers.note("a", &read("orders"), false, 1), "the grant was revoked");
         assert!(!answers.allows("a", &read("orders")) && answers.kept().is_empty());
     }
 

@@ -1,4 +1,4 @@
-//! What rules say of the resources of one kind, by name.
+//! Indexes the rules for one resource type by resource name.
 
 use std::{collections::HashMap, net::IpAddr};
 
@@ -6,14 +6,14 @@ use milena_crds::user::AclPatternType;
 
 use super::operations::Rights;
 
-/// The name that stands for all.
+/// The wildcard name.
 pub const EVERY: &str = "*";
 
-/// What rules say from each address.
+/// Permissions by client address.
 #[derive(Clone, Debug, Default)]
 struct ByHost {
     any: Rights,
-    /// What is said of single addresses beyond that.
+    /// Additional permissions for specific addresses.
     some: Vec<(IpAddr, Rights)>,
 }
 
@@ -42,12 +42,12 @@ impl ByHost {
     }
 }
 
-/// Rights by the names of resources. Each entry has all that is said of what it stands for: what shorter prefixes and `*` say
-/// is in it, so that the most exact entry is the answer.
+/// Permissions by resource name. Each entry includes the permissions of all matching shorter prefixes and of
+/// `*`, so a lookup only needs the most specific entry.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     exact: HashMap<Box<str>, ByHost>,
-    /// Sorted by their text.
+    /// Prefix entries, sorted by text.
     prefixes: Vec<Prefix>,
     every: ByHost,
 }
@@ -55,25 +55,25 @@ pub struct Names {
 #[derive(Clone, Debug)]
 struct Prefix {
     text: Box<str>,
-    /// The longest other one that this begins with.
+    /// Index of the longest other entry that is a prefix of this entry.
     shorter: Option<usize>,
     rights: ByHost,
 }
 
-/// What one rule says.
+/// One rule, parsed for indexing.
 pub struct Said<'a> {
-    /// The name.
+    /// The resource name.
     pub name: &'a str,
-    /// Whether names that begin so are meant, too.
+    /// Whether `name` is a literal name or a prefix.
     pub pattern: AclPatternType,
-    /// From which address; none: from any.
+    /// The client address, or `None` for any address.
     pub host: Option<IpAddr>,
-    /// What.
+    /// The operations that the rule allows or denies.
     pub rights: Rights,
 }
 
 impl Names {
-    /// What these rules say.
+    /// Builds the index from rules.
     pub fn new<'a>(rules: impl Iterator<Item = Said<'a>>) -> Names {
         let (mut exact, mut prefixes) = (HashMap::<&str, ByHost>::new(), HashMap::<&str, ByHost>::new());
         let mut every = ByHost::default();
@@ -96,19 +96,19 @@ impl Names {
         names
     }
 
-    /// What is said of the resource of that name.
+    /// Returns the permissions on the named resource.
     pub fn of(&self, name: &str, host: IpAddr) -> Rights {
         self.exact.get(name).unwrap_or_else(|| self.beginning(name)).from(host)
     }
 
-    /// What is said of all names that begin so.
+    /// Returns the permissions that apply to every name with this prefix.
     pub fn of_all(&self, beginning: &str, host: IpAddr) -> Rights {
         self.beginning(beginning).from(host)
     }
 
-    /// What the longest prefix of a name says; where it has none, what is said of all.
+    /// Returns the entry of the longest matching prefix, or the wildcard entry if no prefix matches.
     fn beginning(&self, name: &str) -> &ByHost {
-        // All between a prefix of the name and the name itself begin with that prefix, too.
+        // Every string that sorts between a prefix of `name` and `name` also starts with that prefix.
         let before = self.prefixes.partition_point(|prefix| *prefix.text <= *name);
         let mut next = before.checked_sub(1);
         while let Some(prefix) = next.and_then(|index| self.prefixes.get(index)) {
@@ -120,18 +120,18 @@ impl Names {
         &self.every
     }
 
-    /// The names of which something is said.
+    /// Returns the literal names that have rules.
     pub fn exact(&self) -> impl Iterator<Item = &str> {
         self.exact.keys().map(AsRef::as_ref)
     }
 
-    /// The beginnings of names of which something is said; the empty one stands for all.
+    /// Returns the prefixes that have rules, and the empty prefix, which stands for the wildcard.
     pub fn beginnings(&self) -> impl Iterator<Item = &str> {
         self.prefixes.iter().map(|prefix| prefix.text.as_ref()).chain([""])
     }
 }
 
-/// Sorted, each with what shorter ones say.
+/// Sorts the prefixes, links each to its longest shorter prefix, and merges in that prefix's permissions.
 fn chained(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix> {
     let mut sorted: Vec<(&str, ByHost)> = prefixes.into_iter().collect();
     sorted.sort_unstable_by_key(|(text, _)| *text);

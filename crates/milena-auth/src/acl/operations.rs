@@ -1,20 +1,20 @@
-//! Sets of operations, as rules give and take them.
+//! Sets of ACL operations, and the permissions built from them.
 
 use std::ops::BitOr;
 
 use milena_crds::user::{AclOperation, AclPermission, AclResourceType};
 
-/// A set of operations: a bit each, at the number that Kafka's protocol has for it.
+/// A bit set of operations. Each operation's bit position is its code in the Kafka protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Operations(u16);
 
 impl Operations {
-    /// No operation.
+    /// The empty set.
     pub const NONE: Operations = Operations(0);
-    /// Every operation, those included that are not known yet.
+    /// All operations, including future ones.
     pub const ALL: Operations = Operations(u16::MAX);
 
-    /// These operations.
+    /// Returns the set of the given operations.
     #[must_use]
     pub const fn of(operations: &[AclOperation]) -> Operations {
         let (mut bits, mut rest) = (0, operations);
@@ -25,7 +25,7 @@ impl Operations {
         Operations(bits)
     }
 
-    /// Those that a resource of that kind knows (KIP-430).
+    /// Returns the operations that a resource type supports (KIP-430).
     #[must_use]
     pub const fn known_to(kind: AclResourceType) -> Operations {
         use AclOperation::{
@@ -44,18 +44,18 @@ impl Operations {
         })
     }
 
-    /// Whether an operation is in it.
+    /// Returns whether the set contains the operation.
     #[must_use]
     pub const fn has(self, operation: AclOperation) -> bool {
         self.0 & (1 << number(operation)) != 0
     }
 
-    /// Each that is in it.
+    /// Iterates over the operations in the set.
     pub fn iter(self) -> impl Iterator<Item = AclOperation> {
         EACH.into_iter().filter(move |operation| self.has(*operation))
     }
 
-    /// As the protocol has it.
+    /// Returns the set as a Kafka protocol bit field.
     #[must_use]
     pub fn bits(self) -> i32 {
         i32::from(self.0)
@@ -91,7 +91,7 @@ impl FromIterator<AclOperation> for Operations {
     }
 }
 
-/// The number of an operation in Kafka's protocol.
+/// Returns an operation's code in the Kafka protocol.
 #[must_use]
 pub const fn number(operation: AclOperation) -> u8 {
     match operation {
@@ -110,26 +110,26 @@ pub const fn number(operation: AclOperation) -> u8 {
     }
 }
 
-/// What rules say of one resource to one user.
+/// The operations that ACLs allow and deny for one user on one resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
     allowed: Operations,
     denied: Operations,
 }
 
-/// What rules say of one operation.
+/// The result of evaluating ACLs for one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// A rule allows it, and none denies it.
     Allowed,
     /// A rule denies it.
     Denied,
-    /// No rule is about it.
+    /// No rule applies to it.
     Unsaid,
 }
 
 impl Rights {
-    /// What one rule says.
+    /// Returns the permissions that one rule defines, including implied operations.
     #[must_use]
     pub fn of_rule(permission: AclPermission, operations: &[AclOperation]) -> Rights {
         let named = Operations::of(operations);
@@ -140,7 +140,7 @@ impl Rights {
         }
     }
 
-    /// What they say of an operation.
+    /// Returns whether the operation is allowed, denied or not covered.
     #[must_use]
     pub fn verdict(self, operation: AclOperation) -> Verdict {
         if self.denied.has(operation) {
@@ -161,7 +161,7 @@ impl BitOr for Rights {
     }
 }
 
-/// What more may be done by whom these operations are allowed.
+/// Returns the operations implied by allowing `allowed`.
 fn implied(allowed: Operations) -> Operations {
     [AclOperation::Describe, AclOperation::DescribeConfigs]
         .into_iter()
@@ -169,7 +169,7 @@ fn implied(allowed: Operations) -> Operations {
         .collect()
 }
 
-/// The operations of which any one that is allowed allows this one.
+/// Returns the operations that imply `operation` when allowed, including `operation` itself.
 #[must_use]
 pub fn implying(operation: AclOperation) -> &'static [AclOperation] {
     use AclOperation::{

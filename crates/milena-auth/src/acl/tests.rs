@@ -11,7 +11,7 @@ use AclResourceType::{Cluster, Group, Topic};
 const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 1));
 const AWAY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 2));
 
-/// As `kafka-acls.sh` names them: a name with `*` behind other characters is a prefix.
+/// Builds a rule. A name that ends in `*` after other characters becomes a prefix pattern.
 fn rule(kind: AclPermission, resource: AclResourceType, name: &str, operations: &[Op]) -> AclRule {
     let (name, pattern_type) = match name.strip_suffix('*') {
         Some(prefix) if !prefix.is_empty() => (prefix, AclPatternType::Prefix),
@@ -53,7 +53,7 @@ fn some_operations_imply_others_where_they_are_allowed() {
     assert_eq!(implied(Deny, Op::All, Op::DescribeConfigs), Verdict::Denied);
 }
 
-/// As Kafka's own test of its authorizer has it.
+/// Follows a test case of Kafka's authorizer.
 #[test]
 fn a_denial_goes_before_what_allows() {
     let acls = acls([
@@ -143,7 +143,7 @@ fn filters_compare_names_as_kafka_does() {
     assert_eq!(bindings("a", &rules).filter(|binding| of_group.matches(binding)).count(), 0);
 }
 
-/// What Kafka's authorizer says, which looks at every rule.
+/// Reference implementation that scans every rule, with the semantics of Kafka's authorizer.
 fn naive(
     all: &[(String, AclRule)],
     user: &str,
@@ -186,7 +186,7 @@ fn naive(
     (verdict, named)
 }
 
-/// `authorizeByResourceType` of Kafka's Authorizer.
+/// Reference implementation of Kafka's `Authorizer.authorizeByResourceType`.
 fn naive_any(
     all: &[(String, AclRule)],
     user: &str,

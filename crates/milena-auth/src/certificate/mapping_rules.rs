@@ -1,51 +1,51 @@
-//! `ssl.principal.mapping.rules` (KIP-371): `RULE:pattern/replacement/[LU]` and `DEFAULT`, of which the first that fits
-//! makes a user's name of a certificate's subject. Rules are split and applied as Kafka does it, with Java's ways of
-//! matching where they differ.
+//! Implements `ssl.principal.mapping.rules` (KIP-371). A rule is `RULE:pattern/replacement/[LU]` or
+//! `DEFAULT`, and the first matching rule maps a certificate subject to a user name. Rules are split and
+//! applied as in Kafka, using Java's regex semantics where they differ from Rust's.
 
 use std::sync::LazyLock;
 
 use fancy_regex::{Captures, Regex};
 use thiserror::Error;
 
-/// One rule, in Kafka's own words. The last alternative is what is no rule.
+/// Kafka's regex for one rule. The last alternative captures invalid input.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
 
-/// Where a rule ends, and a rule alone.
+/// The regex that splits a list into rules, and the regex that parses one rule.
 static PARSERS: LazyLock<Option<(Regex, Regex)>> = LazyLock::new(|| {
     let splitter = Regex::new(&format!(r"\s*({RULE})\s*(,\s*|$)")).ok()?;
     Some((splitter, Regex::new(&format!("^(?:{RULE})")).ok()?))
 });
 
-/// Why rules cannot be used.
+/// An error in a mapping rule.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum InvalidRule {
-    /// It is neither `DEFAULT` nor `RULE:pattern/replacement/`.
+    /// The rule is neither `DEFAULT` nor `RULE:pattern/replacement/`.
     #[error(
-        "{0:?} is no rule: write DEFAULT or RULE:pattern/replacement/, with L or U at its end if need be"
+        "invalid rule {0:?}: expected DEFAULT or RULE:pattern/replacement/, optionally followed by L or U"
     )]
     Form(String),
-    /// Its pattern is no regular expression.
-    #[error("the pattern {0:?} cannot be used: {1}")]
+    /// The pattern is not a valid regular expression.
+    #[error("invalid pattern {0:?}: {1}")]
     Pattern(String, String),
-    /// Its replacement ends with a backslash or has a `$` that names no group.
-    #[error("the replacement {0:?} cannot be used: write \\$ for a dollar sign and \\\\ for a backslash")]
+    /// The replacement ends with a backslash or has a `$` that does not refer to a group.
+    #[error("invalid replacement {0:?}: write \\$ for a dollar sign and \\\\ for a backslash")]
     Replacement(String),
 }
 
-/// Rules by which a certificate's subject becomes a user's name.
+/// Rules that map a certificate subject to a user name.
 #[derive(Clone, Debug)]
 pub struct MappingRules(Vec<Rule>);
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The name stays as it is.
+    /// Uses the subject unchanged.
     Default,
     Replace(Box<Replace>),
 }
 
 #[derive(Clone, Debug)]
 struct Replace {
-    /// Has to fit the whole name.
+    /// `pattern`, anchored to match the whole subject.
     whole: Regex,
     pattern: Regex,
     replacement: Vec<Piece>,
@@ -67,17 +67,17 @@ enum Piece {
 }
 
 impl Default for MappingRules {
-    /// Names stay as they are.
+    /// Returns rules that use the subject unchanged.
     fn default() -> MappingRules {
         MappingRules(vec![Rule::Default])
     }
 }
 
 impl MappingRules {
-    /// Reads rules with commas between them.
+    /// Parses a comma-separated list of rules.
     ///
     /// # Errors
-    /// Which one is wrong.
+    /// Returns the first invalid rule.
     pub fn parse(rules: &str) -> Result<MappingRules, InvalidRule> {
         let Some((splitter, parser)) = &*PARSERS else { return Ok(MappingRules::default()) };
         let mut read = Vec::new();
@@ -100,7 +100,7 @@ impl MappingRules {
         Ok(MappingRules(read))
     }
 
-    /// The user's name, of a certificate's subject; none where no rule fits.
+    /// Returns the user name for a certificate subject, or `None` if no rule matches.
     #[must_use]
     pub fn user(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| rule.apply(subject))
@@ -122,7 +122,7 @@ impl Rule {
     fn apply(&self, subject: &str) -> Option<String> {
         let Rule::Replace(rule) = self else { return Some(subject.to_owned()) };
         let Replace { whole, pattern, replacement, case } = &**rule;
-        // A pattern that takes too long to compare fits nobody.
+        // A pattern that exceeds the backtracking limit does not match.
         if !whole.is_match(subject).unwrap_or(false) {
             return None;
         }
@@ -148,7 +148,8 @@ impl Rule {
     }
 }
 
-/// All matches, as Java's `Matcher.find` gives them: an empty one right behind another counts.
+/// Returns all matches like Java's `Matcher.find`, which includes an empty match directly after another
+/// match.
 fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Captures<'a, str>> {
     let mut from = Some(0);
     std::iter::from_fn(move || {
@@ -163,12 +164,13 @@ fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Captur
     })
 }
 
-/// What a group has matched; nothing where it has not.
+/// Returns the text that a group captured, or an empty string if it did not match.
 fn text<'a>(found: &Captures<'a, str>, group: usize) -> &'a str {
     found.get(group).map_or("", |group| group.as_str())
 }
 
-/// `\w`, `\d` and `\s` are letters, digits and blanks of ASCII alone in Java, and what is between `\Q` and `\E` is text.
+/// Translates a Java pattern, in which `\w`, `\d` and `\s` match only ASCII and `\Q...\E` quotes literal
+/// text.
 fn with_ascii_classes(pattern: &str) -> String {
     let (mut ascii, mut characters) = (String::new(), pattern.chars());
     while let Some(character) = characters.next() {
@@ -195,8 +197,8 @@ fn with_ascii_classes(pattern: &str) -> String {
     ascii
 }
 
-/// A replacement as Java reads it: `$1`, `${name}`, and what follows a backslash as it is. A number of which there is no
-/// group is text, and of `$12` only the 1 counts where there are fewer than 12.
+/// Parses a Java replacement string: `$1`, `${name}` and backslash escapes. A reference to a nonexistent
+/// group number is literal text, and `$12` means group 1 followed by `2` if there are fewer than 12 groups.
 fn pieces(replacement: &str, groups: usize) -> Option<Vec<Piece>> {
     let (mut pieces, mut text) = (Vec::new(), String::new());
     let mut characters = replacement.chars().peekable();
@@ -215,7 +217,7 @@ fn pieces(replacement: &str, groups: usize) -> Option<Vec<Piece>> {
                     |character: &char| character.to_digit(10).and_then(|digit| usize::try_from(digit).ok());
                 let mut number = characters.peek().and_then(digit)?;
                 if number > groups {
-                    // Of a pattern without groups Kafka takes none.
+                    // Kafka rejects such a reference if the pattern has no groups at all.
                     text.push(Some('$').filter(|_| groups > 0)?);
                     continue;
                 }
@@ -246,7 +248,7 @@ mod tests {
 
     use super::*;
 
-    /// Kafka's `SslPrincipalMapperTest`, and what Kafka 4.3 makes of some more.
+    /// Cases from Kafka's `SslPrincipalMapperTest`, and more cases with the results of Kafka 4.3.
     #[test]
     fn names_are_made_as_in_kafka() {
         let usual = [

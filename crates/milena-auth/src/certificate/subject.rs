@@ -1,9 +1,9 @@
-//! The subject of a certificate as text, letter for letter as Java's `X500Principal.getName()` has it (RFC 2253): rights
-//! name users by it.
+//! Formats a certificate subject exactly like Java's `X500Principal.getName()` (RFC 2253), because ACLs
+//! identify users by that string.
 
 use std::fmt::Write as _;
 
-/// Attributes that have a name; all others are written as numbers.
+/// Attribute types that have a keyword. All others are written as OIDs.
 const KEYWORDS: &[(&str, &str)] = &[
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -16,28 +16,29 @@ const KEYWORDS: &[(&str, &str)] = &[
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// Kinds of text: UTF-8, printable, teletex, IA5, general, and of 16 bits, which Java reads as if it were UTF-8.
+/// DER string tags: UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString. Java
+/// decodes BMPString as if it were UTF-8.
 const TEXTS: &[u8] = &[0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e];
 
 const INTEGER: u8 = 0x02;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
-/// The version of a certificate.
+/// Tag of a certificate's optional version field.
 const VERSION: u8 = 0xa0;
 
-/// One element of DER.
+/// A DER element.
 struct Element<'a> {
     tag: u8,
     content: &'a [u8],
-    /// With tag and length.
+    /// The full encoding, including tag and length.
     whole: &'a [u8],
 }
 
-/// Elements that follow each other.
+/// An iterator over consecutive DER elements.
 struct Elements<'a>(&'a [u8]);
 
-/// Whom a certificate in DER is about; none where it cannot be read.
+/// Returns the subject of a DER certificate, or `None` if the certificate is malformed.
 #[must_use]
 pub fn subject_of(certificate: &[u8]) -> Option<String> {
     let certificate = Elements(certificate).next_of(SEQUENCE)?;
@@ -50,7 +51,7 @@ pub fn subject_of(certificate: &[u8]) -> Option<String> {
     name(subject.content)
 }
 
-/// Relative names, the last one first.
+/// Formats a sequence of relative distinguished names in reverse order.
 fn name(relative_names: &[u8]) -> Option<String> {
     let mut names = Vec::new();
     let mut rest = Elements(relative_names);
@@ -66,7 +67,7 @@ fn name(relative_names: &[u8]) -> Option<String> {
     Some(names.join(","))
 }
 
-/// `CN=alice`
+/// Formats one attribute, such as `CN=alice`.
 fn attribute(content: &[u8]) -> Option<String> {
     let mut parts = Elements(content);
     let kind = identifier(parts.next_of(OBJECT_IDENTIFIER)?.content)?;
@@ -81,7 +82,7 @@ fn attribute(content: &[u8]) -> Option<String> {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to memory does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "{byte:02x}");
         text
     })
@@ -107,7 +108,7 @@ fn escaped(value: &str) -> String {
         .collect()
 }
 
-/// `2.5.4.3`
+/// Formats an OID, such as `2.5.4.3`.
 fn identifier(content: &[u8]) -> Option<String> {
     let mut numbers = Vec::new();
     let mut number: u64 = 0;
@@ -126,7 +127,7 @@ fn identifier(content: &[u8]) -> Option<String> {
 }
 
 impl<'a> Elements<'a> {
-    /// The next element, where it has that tag.
+    /// Returns the next element if it has this tag.
     fn next_of(&mut self, tag: u8) -> Option<Element<'a>> {
         self.next().filter(|element| element.tag == tag)
     }
@@ -140,7 +141,7 @@ impl<'a> Iterator for Elements<'a> {
         let (first, rest) = rest.split_first()?;
         let (length, rest) = match usize::from(*first) {
             length @ 0..=0x7f => (length, rest),
-            // Four bytes are more than any certificate is long.
+            // Four length bytes are enough for any certificate.
             count @ 0x81..=0x84 => {
                 let (length, rest) = rest.split_at_checked(count - 0x80)?;
                 (length.iter().fold(0, |length, byte| length * 256 + usize::from(*byte)), rest)
@@ -167,7 +168,7 @@ mod tests {
         name(Elements(&bytes).next_of(SEQUENCE)?.content)
     }
 
-    /// What `new X500Principal(der).getName()` of JDK 17 gives.
+    /// The expected values come from `new X500Principal(der).getName()` in JDK 17.
     #[test]
     fn names_are_as_java_writes_them() {
         let java = [

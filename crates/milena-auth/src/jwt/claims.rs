@@ -1,39 +1,40 @@
-//! What a token says of its user, and for how long.
+//! Validates a token's claims and extracts the user name and expiration time.
 
 use serde_json::Value;
 
 use super::{Jwt, TokenError};
 
-/// Clocks of issuer and broker may differ by so many seconds.
+/// Tolerated clock skew between issuer and broker, in seconds.
 const CLOCK_SKEW: u64 = 30;
 
-/// What a token has to say.
+/// Requirements for a token's claims.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
-    /// Who issued it.
+    /// The required issuer, if any.
     pub issuer: Option<&'a str>,
-    /// For whom it was made. There is always somebody: who is shown a token could use it at every other listener.
+    /// The required audience. It is mandatory because any service that receives a token could otherwise
+    /// replay it on every other listener.
     pub audience: &'a str,
-    /// Whether one that names no audience at all is taken, too.
+    /// Whether tokens without an `aud` claim are also accepted.
     pub takes_unaddressed: bool,
-    /// The claim with the user's name.
+    /// The claim that holds the user name.
     pub user_claim: &'a str,
 }
 
-/// Whom a token proves, and for how long.
+/// The identity that a token proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The user's name.
+    /// The user name.
     pub user: String,
-    /// When the token ends, in seconds since 1970.
+    /// Expiration time, in seconds since the Unix epoch.
     pub expires: u64,
 }
 
 impl Jwt<'_> {
-    /// Checks what a token says at a time, in seconds since 1970.
+    /// Validates the claims at `now`, in seconds since the Unix epoch.
     ///
     /// # Errors
-    /// It is over, or not meant for this broker.
+    /// Fails if the token is outside its validity period, has the wrong issuer or audience, or lacks a claim.
     pub fn identity(&self, expected: Expected<'_>, now: u64) -> Result<Identity, TokenError> {
         let expires = self.time("exp").ok_or_else(|| TokenError::Missing("exp".to_owned()))?;
         if now >= expires.saturating_add(CLOCK_SKEW) {
@@ -63,16 +64,16 @@ impl Jwt<'_> {
         }
     }
 
-    /// When it ends, in seconds since 1970, as it says itself.
+    /// Returns the unverified `exp` claim, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
         self.time("exp")
     }
 
-    /// Seconds since 1970; some issuers write fractions.
+    /// Returns a time claim in whole seconds since the Unix epoch. Some issuers include a fraction.
     fn time(&self, claim: &str) -> Option<u64> {
         let number = self.claims.get(claim)?;
-        // Compared as text: a number may be too large for what JSON makes of it.
+        // Convert through a string so that an out-of-range number is rejected instead of clamped.
         number.as_u64().or_else(|| number.as_f64()?.trunc().to_string().parse().ok())
     }
 

@@ -1,4 +1,4 @@
-//! An issuer's keys (RFC 7517), and signatures by them.
+//! JSON Web Key Sets (RFC 7517) and signature verification.
 
 use jsonwebtoken::{
     AlgorithmFamily, DecodingKey, DecodingKeyKind,
@@ -12,28 +12,30 @@ use serde_json::Value;
 
 use super::{Jwt, TokenError};
 
-/// Most keys of an issuer that are looked at.
+/// Maximum number of keys read from one key set.
 const MAX_KEYS: usize = 64;
 
-/// An issuer's public keys, those of kinds that are not taken left out.
+/// An issuer's public keys. Keys of unsupported types are omitted.
 #[derive(Clone, Debug, Default)]
 pub struct Jwks(Vec<Key>);
 
 #[derive(Clone, Debug)]
 struct Key {
     id: Option<String>,
-    /// The only algorithm that it is for, where it says so.
+    /// The only algorithm allowed with this key, if the JWK specifies one.
     algorithm: Option<String>,
     public: DecodingKey,
 }
 
-/// How a signature is checked, by the kind of key. The length of a point tells its curve, and ring refuses that of another.
+/// The verification scheme for a key type. The curve needs no check, because `ring` rejects a point whose
+/// length belongs to another curve.
 enum Scheme {
     Rsa(&'static RsaParameters),
     Curve(&'static dyn VerificationAlgorithm),
 }
 
-/// Algorithms that prove who signed. Whoever can check `HS256` can sign with it, too; `none` is no signature.
+/// Accepted algorithms. `HS256` is excluded because anyone who can verify it can also sign, and `none`
+/// because it has no signature.
 const ALGORITHMS: &[(&str, Scheme)] = &[
     ("RS256", Scheme::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256)),
     ("RS384", Scheme::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384)),
@@ -48,10 +50,10 @@ const ALGORITHMS: &[(&str, Scheme)] = &[
 ];
 
 impl Jwks {
-    /// Reads `{"keys": […]}`.
+    /// Parses a JWKS document: `{"keys": […]}`.
     ///
     /// # Errors
-    /// It is no such document.
+    /// Fails if the document is not JSON with a `keys` array.
     pub fn parse(document: &[u8]) -> Result<Jwks, serde_json::Error> {
         #[derive(Deserialize)]
         struct Document {
@@ -61,16 +63,16 @@ impl Jwks {
         Ok(Jwks(document.keys.iter().take(MAX_KEYS).filter_map(Key::read).collect()))
     }
 
-    /// Whether there is none that can be used.
+    /// Returns whether the set has no usable key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Checks that the issuer has signed a token.
+    /// Verifies a token's signature.
     ///
     /// # Errors
-    /// It has not, as far as its keys are known.
+    /// Fails if the algorithm is unsupported or no key in the set signed the token.
     pub fn verify(&self, token: &Jwt<'_>) -> Result<(), TokenError> {
         let (name, id) = (&token.header.alg, token.header.kid.as_deref());
         let scheme = ALGORITHMS.iter().find(|(known, _)| known == name).map(|(_, scheme)| scheme);
@@ -88,7 +90,7 @@ impl Jwks {
 }
 
 impl Key {
-    /// None where it is of another kind, or for encryption.
+    /// Parses a JWK. Returns `None` for unsupported key types and for encryption keys.
     fn read(key: &Value) -> Option<Key> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
         let jwk = Jwk { common: CommonParameters::default(), algorithm: Deserialize::deserialize(key).ok()? };
@@ -101,7 +103,7 @@ impl Key {
     fn has_signed(&self, scheme: &Scheme, message: &[u8], signature: &[u8]) -> bool {
         match (self.public.kind(), scheme) {
             (DecodingKeyKind::RsaModulusExponent { n, e }, Scheme::Rsa(parameters)) => {
-                // Some issuers write a leading zero, which ring does not take.
+                // Some issuers add a leading zero byte, which `ring` rejects.
                 let [n, e] = [n, e].map(|number| {
                     let zeros = number.iter().take_while(|byte| **byte == 0).count();
                     number.get(zeros..).unwrap_or_default()

@@ -10,7 +10,7 @@ use super::*;
 
 const NOW: u64 = 1_800_000_000;
 
-/// An issuer with a key of each kind.
+/// A test issuer with an ECDSA key and an Ed25519 key.
 struct Issuer {
     ec: EcdsaKeyPair,
     ed: Ed25519KeyPair,
@@ -88,7 +88,7 @@ fn what_proves_nothing_is_refused() {
     assert_eq!(error(json!({"alg": "ES256", "kid": "ec", "crit": ["b64"]})), TokenError::Malformed);
 }
 
-/// Signed by OpenSSL.
+/// The tokens were signed with OpenSSL.
 #[test]
 fn rsa_is_understood() {
     let modulus = "uO5rRfKn3FpxVGpJ13woiZ2kcGJzmI2Js1iAOxsmgWmowI30d_ABPWx6S3tM3dZDuGUw7hCLCDLACDvuvOtvCnFnpCLbIDfpdMoufkgAJ2oo6qryh5Waf01BM-RJ2JruvMUAE17S1ShuBhrTpwPwmOEWxojBwyl96-M2fNhc4L__InE0MfMW_aeA-C-5OFHoiYZPJRlpLd2WaLEI0a5XUa1ugcg1Ocmiz2gzLryFBHNDyQ_4QddSuvQfvjYuLc4me8u4UxealY8z9cVZPClp1gHKzviwcoSRiQMtsvA6DkPH_cuFja4gm24YA547AeGCEQUD0Jeg_jO-7c2L_jjiTQ";
@@ -96,7 +96,7 @@ fn rsa_is_understood() {
         "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UiLCJleHAiOjEzMDA4MTkzODB9.UtvXIOck9xw6_9vAfcmRDVR3tRxK_OC0GODgan8B8Vctijtp7mYvotWGjYVzp4XXAoI1xi1DW6PPlx1VaDxuhD_IfXt7jU6_Phgip1gnUyFOCWVW9MEeLFvn8cI9phx1RQ_RtAC0XuN2JtThK9NnuP0WxXQzLyI3iZE5bvlFujzSofKPdTzblRyt4_G1zEcul2BMDFmLIRIoiU5qN1MC3eSvApNL7lPO7nJ_oHfijNve8E6piWYzALT5mfcUP0o4kVFEy5BDDDQQXn9zZlJGm-2_zH-FTM9SyBqKNYvCDIweoT6VZ-xZJq-eZMBtVxuY87hkCi2UHCG983YngDDbPw",
         "eyJhbGciOiJQUzI1NiJ9.eyJpc3MiOiJqb2UiLCJleHAiOjEzMDA4MTkzODB9.KjNF4TXRFHEeljvLAXkWtUF4AcioXSfCgjlu3E4ZkSxLryr89RvPcOGKf9wuyvwBq69em2X802hFj9JrKQcBvh9C1UqE_pP133L_C2CfxDJon-zWfys5P9-feCyP1hgrVehhYT8WlLav_P5mNdh_jSCseyM-BUzI09Bsk7Df8GhkFu7BKFtWmNLxy8Lmjza2qu995AkO-9N_kaOPwCiPv9lyvmBtQDpNCWUn9BswkkfIBudUAKZMGcLSM2wd2ufzbqfbIzW-5Q0QqOk-KVuZLSGlapLCZXNj9TjMhOT8QElwMZFDdAVKhKNKPav8xGybdgvW3MB4iLbQUMXGxFop6g",
     ];
-    // Some issuers begin with a zero, for numbers may have a sign.
+    // Some issuers add a leading zero byte because they encode the modulus as a signed integer.
     let with_zero = URL_SAFE_NO_PAD.encode([&[0], &*URL_SAFE_NO_PAD.decode(modulus).unwrap()].concat());
     for modulus in [modulus, &with_zero] {
         let keys = json!({"keys": [{"kty": "RSA", "e": "AQAB", "n": modulus}]});
@@ -133,7 +133,7 @@ fn claims_have_to_fit() {
     let alice = Identity { user: "alice".to_owned(), expires: NOW + 60 };
     assert_eq!(judge(json!({}), expected), Ok(alice.clone()));
     assert_eq!(judge(json!({"aud": "kafka", "nbf": NOW + 20}), expected), Ok(alice.clone()));
-    assert_eq!(judge(json!({"exp": NOW - 20}), expected).unwrap().expires, NOW - 20, "clocks differ");
+    assert_eq!(judge(json!({"exp": NOW - 20}), expected).unwrap().expires, NOW - 20, "within the clock skew");
     #[allow(clippy::cast_precision_loss)]
     let fraction = NOW as f64 + 60.5;
     assert_eq!(judge(json!({"exp": fraction}), expected), Ok(alice.clone()));

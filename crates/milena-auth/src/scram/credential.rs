@@ -1,4 +1,4 @@
-//! From a password to what it is checked against.
+//! Derives stored SCRAM credentials from passwords.
 
 use std::num::NonZeroU32;
 
@@ -8,29 +8,29 @@ use thiserror::Error;
 
 use super::ScramMechanism;
 
-/// Fewest times that a password may be hashed, as in Kafka.
+/// Minimum iteration count, as in Kafka.
 pub const MIN_ITERATIONS: i32 = 4096;
-/// Most times.
+/// Maximum iteration count.
 pub const MAX_ITERATIONS: i32 = 16_384;
-/// As often as Kafka's tools hash one that does not say.
+/// Default iteration count, as in Kafka's tools.
 pub const DEFAULT_ITERATIONS: i32 = 4096;
 
-/// Why a password cannot be taken, in Kafka's words (UNACCEPTABLE_CREDENTIAL).
+/// The reason for an `UNACCEPTABLE_CREDENTIAL` error, in Kafka's wording.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Unacceptable {
-    /// Fewer than [`MIN_ITERATIONS`].
+    /// The iteration count is below [`MIN_ITERATIONS`].
     #[error("Too few iterations")]
     TooFewIterations,
-    /// More than [`MAX_ITERATIONS`]: each login would take longer.
+    /// The iteration count is above [`MAX_ITERATIONS`], which would slow down every authentication.
     #[error("Too many iterations")]
     TooManyIterations,
-    /// It is not as long as a hash.
+    /// The salted password's length differs from the digest length.
     #[error("The salted password has the wrong length")]
     WrongLength,
 }
 
-/// What this password of a user is checked against, by whichever mechanism a client logs in. `random`: 17 random bytes. This
-/// takes some milliseconds of a processor.
+/// Derives a user's credentials for all mechanisms. `random` provides the salt. Takes several milliseconds of
+/// CPU time.
 #[must_use]
 pub fn user_credentials(user: &str, password: &str, random: [u8; 17]) -> UserCredentials {
     let salt = salt_from(random);
@@ -43,10 +43,10 @@ pub fn user_credentials(user: &str, password: &str, random: [u8; 17]) -> UserCre
     credentials
 }
 
-/// What a password is checked against by one mechanism. This takes some milliseconds of a processor.
+/// Derives the credential for one mechanism. Takes several milliseconds of CPU time.
 ///
 /// # Errors
-/// It is to be hashed too often, or not often enough.
+/// Fails if the iteration count is out of range.
 pub fn hash_password(
     mechanism: ScramMechanism,
     password: &str,
@@ -57,10 +57,11 @@ pub fn hash_password(
     take_salted_password(mechanism, &salted, salt, iterations)
 }
 
-/// The same of a password that its client has salted and hashed already, as in AlterUserScramCredentials.
+/// Derives the credential from a password that the client has already salted and hashed, as in
+/// `AlterUserScramCredentials`.
 ///
 /// # Errors
-/// It was hashed too often, or not often enough.
+/// Fails if the iteration count is out of range or the salted password has the wrong length.
 pub fn take_salted_password(
     mechanism: ScramMechanism,
     salted_password: &[u8],
@@ -79,8 +80,8 @@ pub fn take_salted_password(
     })
 }
 
-/// A salt of 130 random bits in the form that Kafka's tools give it: all users' look alike, whoever made them, and so do
-/// those that are shown of users who are not there.
+/// Formats 130 random bits as a salt the way Kafka's tools do. All salts then look alike, whichever tool
+/// created them, including the decoy salts of nonexistent users.
 #[must_use]
 pub fn salt_from(mut random: [u8; 17]) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
@@ -107,7 +108,7 @@ fn checked(iterations: i32) -> Result<NonZeroU32, Unacceptable> {
     }
 }
 
-/// SaltedPassword of RFC 5802.
+/// Computes `SaltedPassword` (RFC 5802).
 pub(super) fn salted_password(
     mechanism: ScramMechanism,
     password: &str,
@@ -119,7 +120,7 @@ pub(super) fn salted_password(
     salted
 }
 
-/// StoredKey of RFC 5802.
+/// Computes `StoredKey` (RFC 5802).
 pub(super) fn stored_key(mechanism: ScramMechanism, salted_password: &[u8]) -> impl AsRef<[u8]> {
     mechanism.hash(mechanism.hmac(salted_password, b"Client Key").as_ref())
 }
@@ -128,7 +129,7 @@ pub(super) fn stored_key(mechanism: ScramMechanism, salted_password: &[u8]) -> i
 mod tests {
     use super::*;
 
-    /// What Apache Kafka 4.3 keeps of a user, by `ScramFormatter.generateCredential`.
+    /// The expected values come from `ScramFormatter.generateCredential` in Apache Kafka 4.3.
     #[test]
     fn a_password_becomes_what_kafka_makes_of_it() {
         let kafka = [

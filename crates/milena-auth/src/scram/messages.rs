@@ -1,4 +1,4 @@
-//! What clients say in SCRAM. Kafka's clients use neither channel binding nor mandatory extensions.
+//! Parses SCRAM client messages. Kafka clients use neither channel binding nor mandatory extensions.
 
 use std::borrow::Cow;
 
@@ -6,40 +6,40 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use crate::Denied;
 
-/// The client's first message: which user it is.
+/// The `client-first-message`, which identifies the user.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientFirst<'a> {
-    /// What stands before the rest, which the last message repeats.
+    /// The GS2 header, which the final message repeats.
     pub gs2_header: &'a str,
-    /// The rest.
+    /// The message without the GS2 header.
     pub bare: &'a str,
-    /// The user for whom it wants to act, where it says so.
+    /// The user that the client wants to act as, if specified.
     pub authorization_id: Option<Cow<'a, str>>,
-    /// The user's name.
+    /// The user name.
     pub user: Cow<'a, str>,
-    /// Random characters.
+    /// The client nonce.
     pub nonce: &'a str,
-    /// Whether it is known by a delegation token.
+    /// Whether the client authenticates with a delegation token.
     pub by_token: bool,
 }
 
-/// The client's last message: its proof.
+/// The `client-final-message`, which carries the proof.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientFinal<'a> {
     /// The message up to the proof.
     pub without_proof: &'a str,
-    /// The header of its first message.
+    /// The GS2 header of the first message.
     pub channel_binding: Vec<u8>,
-    /// The client's random characters, and the server's.
+    /// The client nonce followed by the server nonce.
     pub nonce: &'a str,
-    /// What only one who knows the password can say.
+    /// The proof that the client knows the password.
     pub proof: Vec<u8>,
 }
 
 impl<'a> ClientFirst<'a> {
-    /// Reads `n,[a=…],n=alice,r=…`.
+    /// Parses `n,[a=…],n=alice,r=…`.
     pub fn parse(message: &'a [u8]) -> Result<ClientFirst<'a>, Denied> {
-        Self::read(message).ok_or_else(|| Denied::silently("the client's first message is not one of SCRAM"))
+        Self::read(message).ok_or_else(|| Denied::silently("malformed SCRAM client-first message"))
     }
 
     fn read(message: &'a [u8]) -> Option<ClientFirst<'a>> {
@@ -59,9 +59,9 @@ impl<'a> ClientFirst<'a> {
 }
 
 impl<'a> ClientFinal<'a> {
-    /// Reads `c=biws,r=…,p=…`.
+    /// Parses `c=biws,r=…,p=…`.
     pub fn parse(message: &'a [u8]) -> Result<ClientFinal<'a>, Denied> {
-        Self::read(message).ok_or_else(|| Denied::silently("the client's last message is not one of SCRAM"))
+        Self::read(message).ok_or_else(|| Denied::silently("malformed SCRAM client-final message"))
     }
 
     fn read(message: &'a [u8]) -> Option<ClientFinal<'a>> {
@@ -73,7 +73,7 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
-/// A name in which `=2C` stands for a comma and `=3D` for an equals sign.
+/// Unescapes a SASL name, in which `=2C` stands for a comma and `=3D` for an equals sign.
 pub fn sasl_name(name: &str) -> Option<Cow<'_, str>> {
     if name.is_empty() || name.contains('\0') {
         return None;

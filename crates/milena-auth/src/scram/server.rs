@@ -1,4 +1,4 @@
-//! The server's side of SCRAM: two messages of the client, two answers.
+//! The server side of the SCRAM exchange, which has two round trips.
 
 use std::num::NonZeroU32;
 
@@ -14,36 +14,36 @@ use super::{
 };
 use crate::Denied;
 
-/// Stands in for users who are not there: a stranger sees a salt of each name, the same each time, and waits as long as for
-/// a wrong password.
+/// Generates fake credentials for nonexistent users to prevent user enumeration. Every name gets a stable
+/// salt, and authentication takes as long as with a wrong password.
 #[derive(Debug)]
 pub struct Decoys(hmac::Key);
 
-/// A login of which the client's first message was answered.
+/// The state of a SCRAM exchange after the server has sent its challenge.
 #[derive(Debug)]
 pub struct Challenged {
     mechanism: ScramMechanism,
     user: String,
-    /// Whether that user has a password for this mechanism.
+    /// Whether the user has a credential for this mechanism.
     is_known: bool,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
     gs2_header: String,
     nonce: String,
-    /// The client's part of it.
+    /// The client's part of `nonce`.
     client_nonce: String,
-    /// Both first messages, which the proof is about.
+    /// The first client and server messages, which start the `AuthMessage` that the proof signs.
     said: String,
 }
 
 impl Decoys {
-    /// Those of a secret. Brokers that have the same one show the same salts.
+    /// Creates a generator from a secret. Brokers with the same secret return the same salts.
     #[must_use]
     pub fn new(secret: &[u8]) -> Decoys {
         Decoys(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
-    /// What somebody is checked against who is not there: no password fits.
+    /// Returns a credential for a nonexistent user. No password matches it.
     fn credential(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
         let mut random = [0; 17];
         let bytes = hmac::sign(&self.0, user.as_bytes());
@@ -59,10 +59,11 @@ impl Decoys {
 }
 
 impl Challenged {
-    /// Answers the client's first message. `find` knows what a user is checked against; `nonce`: random characters.
+    /// Handles the client's first message and returns the challenge. `find` looks up a user's credential, and
+    /// `nonce` is the random server nonce.
     ///
     /// # Errors
-    /// It is no such message, or the client wants to act for another user.
+    /// Fails if the message is malformed, uses a delegation token, or asks to act as another user.
     pub fn begin(
         mechanism: ScramMechanism,
         message: &[u8],
@@ -72,12 +73,12 @@ impl Challenged {
     ) -> Result<(Challenged, Vec<u8>), Denied> {
         let first = ClientFirst::parse(message)?;
         if first.by_token {
-            return Err(Denied::silently("delegation tokens are not served"));
+            return Err(Denied::silently("delegation tokens are not supported"));
         }
         if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
             return Err(other_authorization_id());
         }
-        // Made for everybody: a user who is there takes as long as one who is not.
+        // Always compute the decoy, so that timing does not reveal whether the user exists.
         let decoy = decoys.credential(mechanism, &first.user);
         let found = find(&first.user);
         let is_known = found.is_some();
@@ -99,24 +100,26 @@ impl Challenged {
         Ok((challenged, answer.into_bytes()))
     }
 
-    /// Checks the client's proof; answers which user it is, and with this server's own proof.
+    /// Verifies the client's proof. Returns the user name and the final message with the server signature.
     ///
     /// # Errors
-    /// The client does not know the password, or there is no such user.
+    /// Fails if the message is invalid, the password is wrong, or the user does not exist.
     pub fn finish(self, message: &[u8]) -> Result<(String, Vec<u8>), Denied> {
         let last = ClientFinal::parse(message)?;
-        // librdkafka before 2.6.1 says its own part twice.
+        // librdkafka before 2.6.1 sends the client nonce twice.
         let is_ours = last
             .nonce
             .strip_suffix(&self.nonce)
             .is_some_and(|more| more.is_empty() || more == self.client_nonce);
         if !is_ours || last.channel_binding != self.gs2_header.as_bytes() {
-            return Err(Denied::silently("the client's last message belongs to another exchange"));
+            return Err(Denied::silently(
+                "SCRAM client-final message has the wrong nonce or channel binding",
+            ));
         }
         let said = [self.said.as_bytes(), last.without_proof.as_bytes()].concat();
         let signature = self.mechanism.hmac(&self.stored_key, &said);
         if last.proof.len() != signature.as_ref().len() {
-            return Err(Denied::silently("the client's proof has the wrong length"));
+            return Err(Denied::silently("SCRAM client proof has the wrong length"));
         }
         let client_key: Vec<u8> =
             last.proof.iter().zip(signature.as_ref()).map(|(proof, signed)| proof ^ signed).collect();
@@ -127,13 +130,14 @@ impl Challenged {
             (true, false) => Err(Denied::silently("wrong password").of(&self.user)),
             (false, _) => {
                 let mechanism = self.mechanism.name();
-                Err(Denied::silently(format!("no such user has a password for {mechanism}")).of(&self.user))
+                Err(Denied::silently(format!("no such user, or the user has no {mechanism} credential"))
+                    .of(&self.user))
             }
         }
     }
 }
 
-/// Checks a password that was sent as it is. This takes some milliseconds of a processor, also where there is no such user.
+/// Verifies a clear-text password. Takes several milliseconds of CPU time, even if the user does not exist.
 #[must_use]
 pub fn is_password(
     credentials: Option<&UserCredentials>,
@@ -163,7 +167,7 @@ pub fn is_password(
     }
 }
 
-/// Kafka's answer to a client that wants to act for another user than the one that it proves to be.
+/// Returns Kafka's error for an authorization ID that differs from the authenticated user.
 pub(crate) fn other_authorization_id() -> Denied {
     Denied::openly(
         "Authentication failed: Client requested an authorization id that is different from username",
@@ -181,7 +185,7 @@ mod tests {
         user_credentials("alice", "secret", [7; 17])
     }
 
-    /// Logs `user` in as a client does that knows `password`.
+    /// Runs the client side of the exchange with `user` and `password`.
     fn log_in(mechanism: ScramMechanism, user: &str, password: &str) -> Result<String, Denied> {
         let find = |user: &str| (user == "alice").then(|| mechanism.of_user(&alice()).cloned()).flatten();
         let bare = format!("n={user},r=client");
@@ -224,7 +228,7 @@ mod tests {
         }
     }
 
-    /// An example of RFC 7677.
+    /// Uses the example from RFC 7677.
     #[test]
     fn the_exchange_is_that_of_the_standard() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();

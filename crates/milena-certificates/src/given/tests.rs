@@ -6,7 +6,7 @@ use super::*;
 const NOW: i64 = 1_798_000_000;
 const DAY: i64 = 24 * 3600;
 
-/// Of an authority or a server, good from one day to another, counted from now.
+/// Returns parameters for a CA or server certificate. `from` and `to` are days relative to `NOW`.
 fn params(name: &str, from: i64, to: i64) -> CertificateParams {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -20,7 +20,7 @@ fn signed(params: &CertificateParams, key: &KeyPair, by: &CertificateParams, sig
     params.signed_by(key, &Issuer::new(by.clone(), signer)).unwrap().pem()
 }
 
-/// As files of public authorities have it for years, and many that were put together by hand.
+/// Bundles from public CAs contain such certificates for years, and so do many manually assembled chains.
 #[test]
 fn what_has_ended_behind_what_clients_need_keeps_nobody_from_serving() {
     let [old, root, between, own] = [(); 4].map(|()| KeyPair::generate().unwrap());
@@ -33,12 +33,12 @@ fn what_has_ended_behind_what_clients_need_keeps_nobody_from_serving() {
     let judged = |chain: &[&str]| judge(&chain.concat(), &key, NOW).map(|given| given.names);
     let taken = Ok(vec!["localhost".to_owned()]);
     assert_eq!(judged(&[&shown, &good, &crossed, &last]), taken);
-    assert_eq!(judged(&[&shown, &late, &good]), taken, "the old one was left in");
-    assert_eq!(judged(&[&shown, &last]), taken, "it is of no use, and does no harm");
+    assert_eq!(judged(&[&shown, &late, &good]), taken, "the expired intermediate is still in the chain");
+    assert_eq!(judged(&[&shown, &last]), taken, "an unrelated certificate is ignored");
     let ended_between = judged(&[&shown, &late, &last]);
     assert!(matches!(ended_between, Err(Unusable::Ended(who, _)) if who.contains("between")));
     assert!(matches!(judged(&[&shown, &early]), Err(Unusable::TooEarly(..))));
-    // An authority that signs itself is for clients to know, by whatever certificate they have of it.
+    // A self-signed root is not checked, because clients use their own copy of it.
     let directly = signed(&params("localhost", -1, 90), &own, &ended, &old);
     assert_eq!(judged(&[&directly, &last]), taken);
     let late = signed(&params("localhost", -90, -1), &own, &middle, &between);

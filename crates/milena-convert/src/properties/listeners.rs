@@ -1,4 +1,4 @@
-//! The listeners of a `server.properties`.
+//! Converts the listeners in a `server.properties` file.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::{
     tree::Field,
 };
 
-/// SASL mechanisms and our names for them. A listener has one here: the first of these that it has there.
+/// SASL mechanisms and their Milena authentication types, in order of preference. A Milena listener has a
+/// single mechanism.
 const MECHANISMS: &[(&str, &str)] = &[
     ("SCRAM-SHA-512", "scram-sha-512"),
     ("SCRAM-SHA-256", "scram-sha-256"),
@@ -21,21 +22,21 @@ const MECHANISMS: &[(&str, &str)] = &[
     ("OAUTHBEARER", "oauth"),
 ];
 
-/// What `ssl.client.auth` says where clients come in without a certificate.
+/// Values of `ssl.client.auth` that do not require a client certificate.
 const NO_CERTIFICATE_NEEDED: &[&str] = &["", "none", "requested"];
 
-/// A listener of the old brokers.
+/// A listener of the source brokers.
 pub struct Served<'a> {
     pub listener: Listener<'a>,
-    /// Where clients reach it.
+    /// The advertised address.
     pub address: String,
-    /// Its mechanism, if it has SASL.
+    /// The SASL mechanism, if any.
     pub mechanism: Option<&'static str>,
-    /// The options of its login module.
+    /// The options of the JAAS login module.
     pub jaas: BTreeMap<String, String>,
 }
 
-/// Those that are for clients, and can be carried over.
+/// Returns the client listeners that can be converted.
 pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
     let field = file.get("listeners");
     let port = file.get("port").number(1..=65_535).unwrap_or(KAFKA_PORT.into());
@@ -47,7 +48,7 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
     let (field, mut all) = (field.or(file), Vec::new());
     for text in given {
         let Some((name, host, port)) = split(text) else {
-            field.leave_part(text, "a listener is like PLAINTEXT://host:9092");
+            field.leave_part(text, "expected a listener such as PLAINTEXT://host:9092");
             continue;
         };
         if of_controllers.iter().chain(&["CONTROLLER"]).any(|other| other.eq_ignore_ascii_case(name)) {
@@ -72,13 +73,13 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
         && all.iter().any(|one| is_open(one) && one.listener.name.eq_ignore_ascii_case(between_brokers))
     {
         field.remark(format!(
-            "{between_brokers} asks for no login: take it out if only brokers use it, which need none here"
+            "{between_brokers} has no authentication: remove it if it only carries inter-broker traffic, which needs no listener in Milena"
         ));
     }
     all
 }
 
-/// Name, host and port of `PLAINTEXT://host:9092`.
+/// Splits `PLAINTEXT://host:9092` into name, host and port.
 fn split(listener: &str) -> Option<(&str, &str, u16)> {
     let (name, address) = listener.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
@@ -99,7 +100,7 @@ fn serve<'a>(
         "SSL" => (true, false),
         "SASL_PLAINTEXT" => (false, true),
         "SASL_SSL" => (true, true),
-        _ => return Err("listener.security.protocol.map gives it none of Kafka's protocols"),
+        _ => return Err("listener.security.protocol.map has no valid protocol for this listener"),
     };
     let (mut mechanism, mut jaas, mut authentication) = (None, BTreeMap::new(), Value::Null);
     if has_sasl {
@@ -108,10 +109,10 @@ fn serve<'a>(
         let known =
             MECHANISMS.iter().find(|(known, _)| names.iter().any(|name| name.eq_ignore_ascii_case(known)));
         let (chosen, kind) =
-            known.ok_or("sasl.enabled.mechanisms has none of SCRAM, PLAIN and OAUTHBEARER")?;
+            known.ok_or("sasl.enabled.mechanisms does not include SCRAM, PLAIN or OAUTHBEARER")?;
         if names.len() > 1 {
             enabled.remark(format!(
-                "a listener has one mechanism here: {name} has {chosen}; add listeners for the others"
+                "a Milena listener has one SASL mechanism: {name} uses {chosen}; add listeners for the others"
             ));
         }
         let of_mechanism = |name: &str| {
@@ -131,7 +132,7 @@ fn serve<'a>(
         (mechanism, jaas) = (Some(*chosen), options.unwrap_or_default());
         if *kind != "oauth" && !jaas.keys().any(|option| option.starts_with("user_")) {
             enabled.remark(
-                "passwords are not in this file: make a KafkaUser for each, with the one that it has",
+                "this file has no passwords: create a KafkaUser with the current password for each user",
             );
         }
     } else if tls
@@ -141,12 +142,12 @@ fn serve<'a>(
     {
         let asked = setting("ssl.client.auth");
         asked.take();
-        asked.remark("put the authorities of clients into a Secret, and name it in the listener's tlsTrustedCertificates");
+        asked.remark("store the client CA certificates in a Secret and add it to the listener's tlsTrustedCertificates");
         let rules = setting("ssl.principal.mapping.rules").text_up_to(8192);
         authentication = compact(json!({ "type": "tls", "principalMappingRules": rules }));
     }
     if tls {
-        field.remark("clients have to trust a new authority, unless brokerCertChainAndKey of the listener names your certificate");
+        field.remark("clients must trust a new CA, unless you set the listener's brokerCertChainAndKey to your own certificate");
     }
     let name = name.to_owned();
     let listener =
@@ -164,7 +165,7 @@ fn tokens<'a>(setting: &dyn Fn(&str) -> Field<'a>, tls: bool) -> Result<Value, &
         [first, others @ ..] => {
             set(Some(&mut way), "audience", json!(first));
             if !others.is_empty() {
-                expected.remark(format!("a listener has one audience here: {first}"));
+                expected.remark(format!("a Milena listener has one audience; using {first}"));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! An `mm2.properties`: a KafkaMirror for each flow that is enabled.
+//! Converts an `mm2.properties` file to one KafkaMirror per enabled replication flow.
 
 use super::{NO_CONNECT, SAME_NAMES, list};
 use crate::{
@@ -20,9 +20,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
             continue;
         }
         if flows.iter().any(|(source, target)| *source == to || *target == from) {
-            enabled.leave("a topic is served by one cluster at a time: keepSourceInStep of a KafkaMirror is the way back");
+            enabled.leave("only one cluster serves a topic at a time: for failback, use the KafkaMirror's keepSourceInStep");
         } else if conversion.options.cluster.is_some() && flows.iter().any(|(_, target)| *target != to) {
-            enabled.leave("--cluster names one target, that of the first flow");
+            enabled.leave("--cluster applies only to the target of the first flow");
         } else if add_mirror(conversion, file, from, to) {
             enabled.remark(SAME_NAMES);
             flows.push((from, to));
@@ -32,7 +32,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
     }
     if flows.is_empty() {
         return file
-            .leave("no flow from a cluster with bootstrap.servers is enabled, as by A->B.enabled = true");
+            .leave("no enabled flow (such as A->B.enabled = true) has a source with bootstrap.servers");
     }
     for (name, field) in file.entries().into_iter().filter(|(_, field)| !field.is_taken()) {
         let is_of_target =
@@ -41,9 +41,9 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
     }
 }
 
-/// Whether the flow has a source.
+/// Adds the mirror for a flow. Returns `false` if the source has no address.
 fn add_mirror<'a>(conversion: &mut Conversion<'a>, file: Field<'a>, from: &str, to: &str) -> bool {
-    // What is said of all clusters, then of this one, then of its consumers.
+    // In increasing precedence: global keys, this cluster's keys, its consumer keys.
     let prefixes = [String::new(), format!("{from}."), format!("{from}.consumer.")];
     let of_prefix = |prefix: &String| {
         let own = file

@@ -1,4 +1,5 @@
-//! The `server.properties` of a cluster's brokers: a KafkaCluster, and a KafkaMirror that fills it.
+//! Converts the `server.properties` files of a cluster to a KafkaCluster and a KafkaMirror that copies its
+//! data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +20,17 @@ use crate::{
     tree::Field,
 };
 
-/// Settings that ask for so many brokers at least.
+/// Config keys that imply a minimum number of brokers.
 const REPLICAS: &[&str] = &[
     "default.replication.factor",
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
     "min.insync.replicas",
 ];
-/// As many as one process runs.
+/// Maximum number of brokers that one process can run in standalone mode.
 const MAX_GUESSED_BROKERS: usize = 100;
 
-/// The first file says how the cluster is; the others say how many brokers it has.
+/// Converts the first file. The other files only contribute to the broker count.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let Some((file, others)) = files.split_first().map(|(file, others)| (*file, others)) else { return };
     let cluster = conversion.target(USUAL_CLUSTER.to_owned(), None);
@@ -53,7 +54,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     });
     for (name, field) in others.iter().flat_map(|other| other.entries()) {
         if field.text() != file.get(name).peek() && !["broker.id", "node.id"].contains(&name) {
-            field.leave("the settings of the first broker's file hold for all brokers");
+            field.leave("the config in the first broker's file applies to all brokers");
         }
     }
     conversion.objects.push(cluster.object("KafkaCluster", &cluster.name, spec));
@@ -61,7 +62,8 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     conversion.add_mirror(USUAL_MIRROR, &cluster, source, Vec::new());
 }
 
-/// As many as there are files, voters that are brokers, or replicas.
+/// Estimates the broker count as the maximum of the distinct IDs, the voters that are brokers, and the
+/// replication factors.
 fn count_brokers(file: Field<'_>, files: &[Field<'_>]) -> usize {
     let ids: BTreeSet<_> =
         files.iter().map(|file| file.get("broker.id").text().or(file.get("node.id").text())).collect();
@@ -73,9 +75,9 @@ fn count_brokers(file: Field<'_>, files: &[Field<'_>]) -> usize {
         .map(|voters| voters.matches('@').count());
     let replicas = REPLICAS.iter().filter_map(|name| file.get(name).peek()?.parse().ok());
     for name in ["broker.id", "node.id"] {
-        file.get(name).leave("brokers are numbered from 0 here");
+        file.get(name).leave("Milena assigns broker IDs, starting at 0");
     }
-    file.get("process.roles").leave("Milena needs no controllers");
+    file.get("process.roles").leave("Milena has no controller nodes");
     replicas.chain(voters).chain([ids.len()]).max().unwrap_or(1).min(MAX_GUESSED_BROKERS)
 }
 
@@ -83,7 +85,7 @@ fn authorization(file: Field<'_>) -> Option<Value> {
     let class = file.get("authorizer.class.name");
     let name = class.text().filter(|name| !name.is_empty())?;
     if !["StandardAuthorizer", "AclAuthorizer"].iter().any(|own| name.ends_with(own)) {
-        class.leave("Java classes cannot be loaded here: access control lists and Kubernetes' roles allow, and nothing else");
+        class.leave("Milena cannot load Java classes: only ACLs and Kubernetes RBAC grant access");
     }
     let names = file
         .get("super.users")
@@ -96,15 +98,15 @@ fn authorization(file: Field<'_>) -> Option<Value> {
     Some(compact(json!({ "type": "simple", "superUsers": names })))
 }
 
-/// None for a single one that is open to all, which every cluster has by itself: on a laptop `--listen` gives it a port beside
-/// the old broker's then.
+/// Builds `spec.listeners`. A single plaintext listener without authentication is omitted because it is the
+/// default. In standalone mode, `--listen` can then choose a port that does not clash with the old broker.
 fn listeners_of(served: Vec<Served<'_>>, file: Field<'_>) -> Vec<Value> {
     let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
     match all.as_slice() {
         [only] if !only.tls && only.login().is_none() => {
             if only.port != KAFKA_PORT {
                 only.field.remark(format!(
-                    "clients connect at port {KAFKA_PORT} here, or on a laptop where --listen says"
+                    "clients connect on port {KAFKA_PORT}, or at the --listen address in standalone mode"
                 ));
             }
             Vec::new()
@@ -113,14 +115,15 @@ fn listeners_of(served: Vec<Served<'_>>, file: Field<'_>) -> Vec<Value> {
     }
 }
 
-/// The users whose passwords stand in the login module of PLAIN, as `user_alice="…"`.
+/// Builds a KafkaUser for each password in the PLAIN login module, such as `user_alice="…"`.
 fn users<'a>(conversion: &mut Conversion<'a>, served: &[Served<'_>], cluster: &Target<'a>) -> Vec<Value> {
     let options = served.iter().flat_map(|served| &served.jaas);
     let passwords: BTreeMap<_, _> =
         options.filter_map(|(option, password)| Some((option.strip_prefix("user_")?, password))).collect();
     let user = |(user, password): (&str, &String)| {
         let name = object_name(user);
-        // The operator makes a Secret of the object's name, which an application may have for its own.
+        // The operator creates a Secret named after the KafkaUser. The suffix avoids a clash with an
+        // application's Secret.
         let (object, secret) = (format!("{name}{SUFFIX}"), format!("{name}{SUFFIX}-password"));
         conversion.secrets.print(
             cluster.namespace,
@@ -142,7 +145,7 @@ fn users<'a>(conversion: &mut Conversion<'a>, served: &[Served<'_>], cluster: &T
         .collect()
 }
 
-/// The mirror logs in as brokers do among each other, where the file says how.
+/// Builds the mirror's source. It uses the inter-broker credentials if the file has them.
 fn source(
     conversion: &Conversion<'_>,
     file: Field<'_>,
@@ -166,7 +169,7 @@ fn source(
         && ["localhost:", "127.", "[::1]"].iter().any(|own| source.address.starts_with(own))
     {
         field.remark(format!(
-            "the mirror looks for the source at {}: --bootstrap-server names another address",
+            "the mirror connects to the source at {}: use --bootstrap-server to set another address",
             source.address
         ));
     }
@@ -179,13 +182,13 @@ fn source(
     } else if best.listener.login().is_some() {
         source.secrets.push(USUAL_LOGIN.to_owned());
         field.remark(format!(
-            "the mirror logs in by a Secret {USUAL_LOGIN} that you make, or by --command-config; {RIGHTS}"
+            "the mirror needs credentials: create the Secret {USUAL_LOGIN} or pass --command-config; {RIGHTS}"
         ));
     } else if checks_rights {
         field.remark(format!("the mirror connects as ANONYMOUS; {RIGHTS}"));
     }
     if best.listener.tls {
-        field.remark("the mirror trusts public authorities: --command-config names others");
+        field.remark("the mirror trusts only public CAs: use --command-config to trust others");
     }
     source
 }

@@ -1,4 +1,4 @@
-//! Values without quotes as kubectl reads them: by YAML 1.1.
+//! Resolves unquoted scalars by the rules of YAML 1.1, as kubectl does.
 
 use serde_json::Value;
 

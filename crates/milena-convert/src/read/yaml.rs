@@ -1,4 +1,4 @@
-//! YAML and JSON with the line of each field.
+//! Parses YAML and JSON, recording the line of each field.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,20 +8,21 @@ use serde::de::IgnoredAny;
 use super::{map, scalar};
 use crate::tree::{Content, Field, Node};
 
-/// No object of Kubernetes is nested deeper; the stack is safe with it.
+/// Maximum nesting depth. It is enough for any Kubernetes resource and prevents a stack overflow.
 const MAX_DEPTH: usize = 64;
-/// Most bytes that anchors and aliases may add to a file: a few lines can stand for billions.
+/// Maximum number of bytes that anchors and aliases may add to a file. A few lines could otherwise expand to
+/// gigabytes.
 const MAX_ALIAS_BYTES: usize = 64 << 20;
 
-/// A line, and what is wrong there.
+/// A line number and an error message.
 type Wrong = (usize, String);
 
-/// What people do not see, or do not take for a mistake, in a line that is no YAML.
+/// Causes of syntax errors that are easy to overlook, with a hint for each.
 const UNSEEN: &[(&str, &str)] =
-    &[("\t", "there is a tabulator where YAML has spaces"), ("{{", HELM_TEMPLATE)];
-const HELM_TEMPLATE: &str = "this is a template: convert what `helm template` makes of it";
+    &[("\t", "found a tab character; YAML requires spaces"), ("{{", HELM_TEMPLATE)];
+const HELM_TEMPLATE: &str = "this is a template: convert the output of `helm template` instead";
 
-/// The objects of a file, those in lists among them.
+/// Parses a file into resources, flattening lists.
 pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
     let text: String = text.split_inclusive('\n').map(as_meant).collect();
     let mut objects = Vec::new();
@@ -29,7 +30,7 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
         let events = Events::new(piece);
         let mut reader = Reader { events, lines_before, anchors: HashMap::new(), alias_bytes: 0 };
         reader.documents(&mut objects).map_err(|(line, why)| {
-            // What is wrong with the end of a line is noticed in the next one, and the other way round.
+            // The parser may report an error one line before or after its cause.
             let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
             let unseen =
                 |line: &str| UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what);
@@ -40,7 +41,8 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
     Ok(objects)
 }
 
-/// A line that was copied from a page: Markdown's fences part documents, and no-break spaces are spaces.
+/// Cleans up a line pasted from a web page: Markdown fences become document separators, and no-break spaces
+/// become spaces.
 fn as_meant(line: &str) -> String {
     if line.starts_with("```") {
         return "---\n".to_owned();
@@ -50,7 +52,8 @@ fn as_meant(line: &str) -> String {
     " ".repeat(indentation) + &rest.replace(":\u{a0}", ": ").replace("-\u{a0}", "- ")
 }
 
-/// Objects of JSON that stand one behind the other, as jq prints them, each with the lines before it; else the whole.
+/// Splits concatenated JSON values, as `jq` prints them, and pairs each with the number of preceding lines.
+/// Other text is returned whole.
 fn pieces(text: &str) -> Vec<(usize, &str)> {
     let mut objects = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     let (mut pieces, mut start, mut lines) = (Vec::new(), 0, 0);
@@ -84,7 +87,7 @@ impl<'a> Reader<'a> {
         match self.events.next() {
             Some(Ok((event, line))) => Ok((event, self.lines_before + line)),
             Some(Err(SyntaxError { line, message })) => {
-                Err((self.lines_before + line, format!("this is no YAML: {message}")))
+                Err((self.lines_before + line, format!("invalid YAML: {message}")))
             }
             None => Ok((Event::StreamEnd, self.lines_before)),
         }
@@ -92,7 +95,7 @@ impl<'a> Reader<'a> {
 
     fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Node, Wrong> {
         let too_much =
-            || (line, "this is nested deeper, or repeats more, than objects of Kubernetes do".to_owned());
+            || (line, "nested too deeply for a Kubernetes resource, or an alias is recursive".to_owned());
         if depth > MAX_DEPTH {
             return Err(too_much());
         }
@@ -112,7 +115,7 @@ impl<'a> Reader<'a> {
                 }
                 (Node { line, ..node.clone() }, 0)
             }
-            _ => return Err((line, "this is no YAML: a value is missing".to_owned())),
+            _ => return Err((line, "invalid YAML: a value is missing".to_owned())),
         };
         if anchor > 0 {
             // Nested anchors each keep a copy of everything inside them.
@@ -139,14 +142,11 @@ impl<'a> Reader<'a> {
                 (Event::MappingEnd, _) => break,
                 (event, at) => match self.node(event, at, depth + 1)?.content {
                     Content::Scalar(_, name) => (name, at),
-                    _ => return Err((at, "the name of a field is a text".to_owned())),
+                    _ => return Err((at, "a mapping key must be a string".to_owned())),
                 },
             };
             if depth == 0 && name == "kind" && fields.iter().any(|(known, _)| *known == name) {
-                return Err((
-                    at,
-                    "a second object begins here, and there is no line of --- before it".to_owned(),
-                ));
+                return Err((at, "a second resource starts here without a --- separator".to_owned()));
             }
             let (event, _) = self.next()?;
             match (name.as_str(), self.node(event, at, depth + 1)?) {
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
         let mut names: HashSet<String> = fields.iter().map(|(name, _)| name.clone()).collect();
         for node in merged {
             let Content::Map(more) = node.content else {
-                return Err((node.line, "<< takes the fields of an anchor, as in `<<: *name`".to_owned()));
+                return Err((node.line, "the merge key << requires a mapping, as in `<<: *name`".to_owned()));
             };
             fields.extend(more.into_iter().rev().filter(|(name, _)| names.insert(name.clone())));
         }
@@ -171,15 +171,12 @@ fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), Wrong>
     *total += bytes;
     if *total > MAX_ALIAS_BYTES {
         let limit = MAX_ALIAS_BYTES >> 20;
-        return Err((
-            line,
-            format!("this repeats more than the limit of {limit} MiB for anchors and aliases"),
-        ));
+        return Err((line, format!("anchors and aliases expand beyond the limit of {limit} MiB")));
     }
     Ok(())
 }
 
-/// About how many bytes a node takes, and how deep it is.
+/// Returns a node's approximate size in bytes and its height.
 fn measure(node: &Node) -> (usize, usize) {
     let add = |(bytes, height): (usize, usize), (more, below): (usize, usize)| {
         (bytes + more, height.max(below + 1))
@@ -194,7 +191,7 @@ fn measure(node: &Node) -> (usize, usize) {
     }
 }
 
-/// Adds an object, or the items of a list as `kubectl get -o yaml` and the API server write them.
+/// Adds a resource, or the items of a list as `kubectl get -o yaml` and the API server return it.
 fn unpack(node: Node, objects: &mut Vec<Node>) {
     let is_list = matches!(node.content, Content::Map(_))
         && Field::of(&node).get("kind").peek().is_some_and(|kind| kind.ends_with("List"));

@@ -1,4 +1,5 @@
-//! How many brokers there are and what they run on: from KafkaNodePools, or from a Kafka that is older than they.
+//! Derives the broker count, storage and pod settings from KafkaNodePools, or from a Kafka that predates node
+//! pools.
 
 use milena_crds::{
     cluster::{MAX_BROKERS, MAX_VOLUMES},
@@ -12,13 +13,13 @@ use crate::{
     tree::Field,
 };
 
-/// Where the size of volumes is not known.
+/// Volume size to use if the input has none.
 pub const GUESSED_SIZE: &str = "10Gi";
 const GUESSED_BROKERS: i64 = 3;
 const MAX_POOLS: usize = 16;
-/// Longest name of a StatefulSet, which is that of the cluster and that of the pool.
+/// Maximum length of a StatefulSet name, which consists of the cluster name and the pool name.
 const MAX_STATEFUL_SET_NAME: usize = 52;
-/// Fields of Strimzi's template of a pod that are Kubernetes' own, and have the same names here.
+/// Standard Kubernetes fields in Strimzi's pod template, which have the same names in Milena.
 const POD_FIELDS: &[&str] = &[
     "affinity",
     "tolerations",
@@ -42,7 +43,7 @@ const SIZE_UNITS: &[(&str, f64)] = &[
     ("", 1.0),
 ];
 
-/// Brokers that are alike.
+/// A group of identically configured brokers.
 struct Group<'a> {
     name: &'a str,
     brokers: i64,
@@ -50,34 +51,34 @@ struct Group<'a> {
     machines: Value,
 }
 
-/// The part of the KafkaCluster's spec that is about brokers.
+/// Builds the broker-related part of the KafkaCluster spec.
 pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Value {
     let mut groups = groups(kafka, pools, cluster);
     if groups.is_empty() {
         let own = kafka.field.at("spec.kafka");
         let brokers = own.get("replicas").number(1..=MAX_BROKERS.into()).unwrap_or_else(|| {
             kafka.field.remark(format!(
-                "{GUESSED_BROKERS} brokers are a guess: convert its KafkaNodePools along with it"
+                "assuming {GUESSED_BROKERS} brokers: add the cluster's KafkaNodePools to the input"
             ));
             GUESSED_BROKERS
         });
         groups.push(Group { name: "", brokers, machines: machines(own, own, cluster) });
     } else {
         for name in ["spec.kafka.replicas", "spec.kafka.storage"] {
-            kafka.field.at(name).leave("the KafkaNodePools say this");
+            kafka.field.at(name).leave("overridden by the KafkaNodePools");
         }
     }
     if let [only] = groups.as_mut_slice() {
         set(Some(&mut only.machines), "brokers", only.brokers.into());
         return only.machines.take();
     }
-    // All are pools: a pool takes from the spec what it does not say itself.
+    // Every group becomes a pool, because pools would inherit unset fields from a group at the top level.
     let storage = groups.first().and_then(|first| first.machines.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);
     for (index, Group { name, brokers, mut machines }) in groups.into_iter().enumerate() {
         let longest = MAX_STATEFUL_SET_NAME.saturating_sub(cluster.len() + 1).clamp(3, 32);
-        // Pods of a pool `broker` would be named as the brokers' Services are.
+        // The pods of a pool named `broker` would have the same names as the per-broker Services.
         let name = Some(label(name, longest)).filter(|name| !names.contains(name) && name != "broker");
         let name = name.unwrap_or_else(|| format!("p{index}"));
         for (field, value) in
@@ -97,28 +98,28 @@ fn groups<'a>(kafka: &Object<'_>, pools: &[&Object<'a>], cluster: &str) -> Vec<G
     for pool in pools {
         let spec = pool.field.get("spec");
         if !spec.get("roles").texts().contains(&"broker") {
-            pool.field.leave("it has no brokers, and Milena needs no controllers");
+            pool.field.leave("the pool has no broker role, and Milena has no controller nodes");
             continue;
         }
         let room = i64::from(MAX_BROKERS) - groups.iter().map(|group| group.brokers).sum::<i64>();
         let Some(brokers) = spec.get("replicas").number(1..=room) else {
-            pool.field.leave(format!("its replicas are no number from 1 to {room}"));
+            pool.field.leave(format!("spec.replicas must be a number from 1 to {room}"));
             continue;
         };
-        pool.leave_metadata("a pool is no object of its own here");
+        pool.leave_metadata("pools are not separate resources in Milena");
         let machines = machines(spec, kafka.field.at("spec.kafka"), cluster);
         if let Some(alike) = groups.iter_mut().find(|group| group.machines == machines) {
             alike.brokers += brokers;
         } else if groups.len() < MAX_POOLS {
             groups.push(Group { name: pool.name, brokers, machines });
         } else {
-            pool.field.leave(format!("a KafkaCluster has {MAX_POOLS} pools at most"));
+            pool.field.leave(format!("a KafkaCluster supports at most {MAX_POOLS} pools"));
         }
     }
     groups
 }
 
-/// What a pool does not say, the Kafka does.
+/// Builds `storage`, `resources` and `pod`. Fields that the pool does not set come from the Kafka.
 fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
     let either = |path: &str| own.at(path).or(kafka.at(path));
     let (template, container) = (either("template.pod"), either("template.kafkaContainer"));
@@ -129,11 +130,11 @@ fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
         "volumeMounts": container.get("volumeMounts").json(),
     }));
     for name in POD_FIELDS {
-        // The oldest versions have some of them beside the template.
+        // The oldest Strimzi versions have some of these fields outside the template.
         let field = template.get(name).or(kafka.get(name));
         let mut value = field.json();
         if select_our_pods(&mut value, (names::CLUSTER, cluster)) {
-            field.remark("where it selects pods by Strimzi's labels, it selects Milena's brokers now");
+            field.remark("selectors that used Strimzi's labels now select the Milena brokers");
         }
         set(Some(&mut pod), name, value);
     }
@@ -142,13 +143,14 @@ fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
     let storage = storage(own.get("storage")).unwrap_or_else(|| {
         own.get("storage")
             .or(own)
-            .remark(format!("brokers get a persistent volume each, and {GUESSED_SIZE} is a guess"));
+            .remark(format!("each broker gets a persistent volume; the size {GUESSED_SIZE} is a guess"));
         json!({ "size": GUESSED_SIZE })
     });
     compact(json!({ "storage": storage, "resources": compact(resources), "pod": pod }))
 }
 
-/// Puts our label in the place of Strimzi's in selectors; whether there was one.
+/// Replaces the label selectors that mention Strimzi with a selector for `label`. Returns whether there were
+/// any.
 pub fn select_our_pods(value: &mut Value, label: (&str, &str)) -> bool {
     let mut found = false;
     match value {
@@ -172,17 +174,17 @@ fn storage(field: Field<'_>) -> Option<Value> {
     let mut volumes = if is_jbod { field.get("volumes").items() } else { vec![field] };
     field.get("type").take();
     for beyond in volumes.split_off(volumes.len().min(usize::try_from(MAX_VOLUMES).ok()?)) {
-        beyond.leave(format!("a broker has {MAX_VOLUMES} volumes at most"));
+        beyond.leave(format!("a broker supports at most {MAX_VOLUMES} volumes"));
     }
     let read = |volume: &Field<'_>| {
         volume.get("id").take();
         if volume.get("type").one_of(&["persistent-claim", "ephemeral"]) == Some("ephemeral") {
-            volume.get("type").remark("volumes are persistent here");
+            volume.get("type").remark("Milena always uses persistent volumes");
         }
         let size = volume.get("size").or(volume.get("sizeLimit"));
         let bytes = size.text().map(|text| (text.to_owned(), bytes(text)));
         let size = bytes.and_then(|(text, bytes)| {
-            bytes.or_else(|| size.refuse("a size such as 100Gi is expected here")).zip(Some(text))
+            bytes.or_else(|| size.refuse("expected a size such as 100Gi")).zip(Some(text))
         });
         (
             size,
@@ -194,7 +196,7 @@ fn storage(field: Field<'_>) -> Option<Value> {
     let sized = volumes.iter().filter_map(|(size, class, _)| Some((size.as_ref()?, class)));
     let ((bytes, size), class) = sized.clone().max_by(|one, other| one.0.0.total_cmp(&other.0.0))?;
     if sized.into_iter().any(|((other, _), other_class)| other < bytes || other_class != class) {
-        field.remark("the volumes of a broker are alike here: each is as the largest one");
+        field.remark("all volumes of a Milena broker are identical: using the size and class of the largest");
     }
     Some(compact(json!({
         "size": size,

@@ -1,4 +1,5 @@
-//! Strimzi's KafkaConnect and KafkaConnector. Groups, topics and the names of connectors stay, and with them all offsets.
+//! Converts Strimzi's KafkaConnect and KafkaConnector. Group IDs, storage topics and connector names are
+//! preserved, so all offsets stay valid.
 
 mod kafka;
 
@@ -11,41 +12,44 @@ use crate::{
     tree::Field,
 };
 
-/// Longest name of a KafkaConnect.
+/// Maximum length of a KafkaConnect name.
 const MAX_NAME: usize = 44;
 const MAX_VOLUME_NAME: usize = 63;
-/// The image where Strimzi's operator has chosen one, and the version where it has chosen that, too.
+/// The image and version to use if the input relies on Strimzi's defaults.
 const IMAGE: &str = "apache/kafka";
 const VERSION: &str = "4.3.1";
-/// The oldest Kafka Connect that the operator runs.
+/// The oldest Kafka Connect version that the operator supports.
 const OLDEST: (u32, u32) = (3, 9);
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
-/// Strimzi's provider of Secrets, and the name under which workers have it without being told.
+/// Strimzi's config provider for Secrets, and the name under which Strimzi registers it by default.
 const SECRETS_CLASS: &str = "io.strimzi.kafka.KubernetesSecretConfigProvider";
 const BUILT_IN_SECRETS: &str = "strimzisecrets";
-/// The fields that name group and topics, each with the setting that did before `v1`, and Strimzi's default of then.
+/// The spec fields for the group ID and storage topics, each with the config key and default that Strimzi
+/// used before `v1`.
 const STORAGE: [(&str, &str, &str); 4] = [
     ("groupId", "group.id", "connect-cluster"),
     ("configStorageTopic", "config.storage.topic", "connect-cluster-configs"),
     ("offsetStorageTopic", "offset.storage.topic", "connect-cluster-offsets"),
     ("statusStorageTopic", "status.storage.topic", "connect-cluster-status"),
 ];
-/// Kafka's defaults, where the operator has others that would need rights or change what connectors see.
+/// Kafka defaults to set explicitly, because the operator's defaults would require more ACLs or change what
+/// connectors read.
 const AS_BEFORE: [(&str, &str); 2] =
     [("exactly.once.source.support", "disabled"), ("consumer.isolation.level", "read_uncommitted")];
-/// How settings begin that Strimzi passes over: the operator would refuse them, or put them before the login that it sets up.
+/// Prefixes of config keys that Strimzi ignores. The Milena operator would reject them or let them override
+/// the authentication that it sets up.
 const OPERATORS_OWN: [&str; 7] =
     ["bootstrap.servers", "listeners", "rest.", "admin.listeners", "security.", "sasl.", "ssl."];
-/// Those of them that Strimzi takes.
+/// Exceptions to `OPERATORS_OWN` that Strimzi honors.
 const OF_TLS: [&str; 4] =
     ["ssl.cipher.suites", "ssl.protocol", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
 const LEFT_OUT: [(&str, &str); 3] = [
     (
         "metrics metricsConfig jmxOptions",
-        "spec.jvmOptions takes an agent that the image has, or JMX's options",
+        "use spec.jvmOptions to enable JMX or an agent included in the image",
     ),
-    ("tracing", "spec.jvmOptions takes an agent that the image has"),
-    ("rack clientRackInitImage", "workers are not told their zone"),
+    ("tracing", "use spec.jvmOptions to enable an agent included in the image"),
+    ("rack clientRackInitImage", "workers are not rack-aware"),
 ];
 const POD_FIELDS: [&str; 7] = [
     "affinity",
@@ -57,7 +61,7 @@ const POD_FIELDS: [&str; 7] = [
     "volumes",
 ];
 
-/// Converts all of both kinds.
+/// Converts all KafkaConnects and KafkaConnectors.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, connects: &[&Object<'a>], connectors: &[&Object<'a>]) {
     for connect in connects {
         let converted = convert_connect(conversion, connect);
@@ -70,7 +74,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, connects: &[&Object<'a>], co
     }
 }
 
-/// Strimzi's pods and Services would have the names of ours.
+/// Adds a suffix so that pod and Service names do not clash with Strimzi's.
 fn connect_name(of_strimzi: &str) -> String {
     label(of_strimzi, MAX_NAME - SUFFIX.len()) + SUFFIX
 }
@@ -78,7 +82,7 @@ fn connect_name(of_strimzi: &str) -> String {
 fn convert_connect<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Option<Value> {
     let spec = connect.field.get("spec");
     let Some(address) = spec.get("bootstrapServers").text_up_to(4096) else {
-        return connect.field.refuse("it has no spec.bootstrapServers");
+        return connect.field.refuse("spec.bootstrapServers is missing");
     };
     let place = conversion.target(String::new(), connect.namespace);
     let mut config = worker_config(spec.get("config"), &secret_providers(Some(connect)), connect, &place);
@@ -110,8 +114,8 @@ fn convert_connect<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Opt
         names.split(' ').for_each(|name| spec.get(name).leave(why));
     }
     connect.field.remark(
-        "group and topics stay, so that connectors go on where they were: stop Strimzi's workers before you apply it, and \
-         where a mirror brings these topics, make its cut first",
+        "the group ID and topics are preserved, so connectors resume at their offsets: stop Strimzi's workers before you \
+         apply this, and if these topics are mirrored, complete the cutover first",
     );
     Some(connect.with_metadata(place.object("KafkaConnect", &name, ours)))
 }
@@ -120,15 +124,15 @@ fn image(connect: &Object<'_>) -> String {
     let spec = connect.field.get("spec");
     let (build, version) = (spec.get("build"), spec.get("version").text_up_to(64));
     let built = build.at("output.image").text_up_to(1024);
-    build.leave("the operator builds no images: spec.image is the one that Strimzi has built; build the next one yourself");
+    build.leave("the operator does not build images: spec.image is set to the image that Strimzi built; build future images yourself");
     let named = built.or(spec.get("image").text_up_to(1024));
     if version.is_some_and(is_too_old) {
-        let what = if named.is_some() { "put a newer image into spec.image" } else { "they get a newer one" };
+        let what = if named.is_some() { "set spec.image to a newer image" } else { "using a newer version" };
         spec.get("version").remark(format!("workers need Kafka {}.{} or newer: {what}", OLDEST.0, OLDEST.1));
     }
     named.map(str::to_owned).unwrap_or_else(|| {
         let image = format!("{IMAGE}:{}", version.filter(|version| !is_too_old(version)).unwrap_or(VERSION));
-        connect.field.remark(format!("it names no image: workers run {image}"));
+        connect.field.remark(format!("no image is specified: using {image}"));
         image
     })
 }
@@ -138,7 +142,7 @@ fn is_too_old(version: &str) -> bool {
     numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST)
 }
 
-/// The names under which settings ask for keys of Secrets.
+/// Returns the names of the config providers that read Secrets.
 fn secret_providers<'a>(connect: Option<&Object<'a>>) -> Vec<&'a str> {
     let settings = connect.map(|connect| connect.field.at("spec.config").entries()).unwrap_or_default();
     let named = settings.into_iter().filter(|(_, class)| class.peek() == Some(SECRETS_CLASS));
@@ -154,17 +158,17 @@ fn worker_config(
 ) -> Map<String, Value> {
     for (name, field) in given.entries() {
         if OPERATORS_OWN.iter().any(|begin| name.starts_with(begin)) && !OF_TLS.contains(&name) {
-            field.leave("the operator sets this itself");
+            field.leave("managed by the operator");
         } else if name.starts_with("config.providers.")
             && field.peek().is_some_and(|class| class != SECRETS_CLASS && class.starts_with("io.strimzi."))
         {
             field.remark(
-                "only Strimzi's images have this class, and the workers' ServiceAccount needs its rights",
+                "this class exists only in Strimzi's images, and the workers' ServiceAccount needs RBAC permissions for it",
             );
         }
     }
     let mut config = settings(given, providers, connect, place);
-    // The operator hands Secrets to workers.
+    // The operator provides Secrets to the workers, so these providers are not needed.
     for provider in providers {
         config.retain(|name, _| !name.starts_with(&format!("config.providers.{provider}.")));
     }
@@ -176,7 +180,7 @@ fn worker_config(
     config
 }
 
-/// Settings as texts, with references to Secrets in our form.
+/// Converts config values to strings and rewrites Secret references to Milena's syntax.
 fn settings(
     given: Field<'_>,
     providers: &[&str],
@@ -193,7 +197,7 @@ fn settings(
         }
         if text.contains("${strimzi") {
             field.remark(
-                "workers lack Strimzi's own providers: name Kafka's in config.providers of the KafkaConnect",
+                "Strimzi's config providers are not available: list Kafka's providers in the KafkaConnect's config.providers",
             );
         }
         Some((name.to_owned(), Value::from(text)))
@@ -206,7 +210,7 @@ fn plugins(given: Field<'_>) -> Vec<Value> {
         let Some(reference) =
             field.get("type").one_of(&["image"]).and(field.get("reference").text_up_to(1024))
         else {
-            return field.refuse("an artifact of type image with a reference is expected here");
+            return field.refuse("expected an artifact of type image with a reference");
         };
         let policy = field.get("pullPolicy").one_of(&["Always", "IfNotPresent", "Never"]);
         Some(compact(json!({ "type": "image", "reference": reference, "pullPolicy": policy })))
@@ -215,7 +219,7 @@ fn plugins(given: Field<'_>) -> Vec<Value> {
         let artifacts: Vec<Value> = field.get("artifacts").items().into_iter().filter_map(artifact).collect();
         match field.get("name").text_up_to(63).filter(|_| !artifacts.is_empty()) {
             Some(name) => Some(json!({ "name": name, "artifacts": artifacts })),
-            None => field.refuse("a name and artifacts are expected here"),
+            None => field.refuse("expected a name and artifacts"),
         }
     };
     given.items().into_iter().filter_map(plugin).collect()
@@ -238,10 +242,12 @@ fn jvm_options(given: Field<'_>) -> Vec<String> {
     sizes.chain(flags).chain(properties).chain(logs_garbage.then(|| "-Xlog:gc".to_owned())).collect()
 }
 
-/// From the settings of Log4j 1 and 2.
+/// Extracts logger levels from inline Log4j 1 or Log4j 2 properties.
 fn loggers(logging: Field<'_>) -> Map<String, Value> {
     if logging.get("type").text() != Some("inline") {
-        return logging.refuse("spec.loggers takes levels by logger, and no file").unwrap_or_default();
+        return logging
+            .refuse("only inline logging is supported: set logger levels in spec.loggers")
+            .unwrap_or_default();
     }
     let given = logging.get("loggers");
     let one = |(name, field): (&str, Field<'_>)| {
@@ -253,11 +259,11 @@ fn loggers(logging: Field<'_>) -> Map<String, Value> {
             },
         };
         let level = field.text()?.split(',').next()?.trim();
-        // Log4j lets a level name another setting.
+        // In Log4j, a level can refer to another property.
         let other = level.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
         let level = other.and_then(|other| given.get(other).text()).unwrap_or(level);
         if !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level)) {
-            return field.refuse(format!("one of {} is expected here", LEVELS.join(", ")));
+            return field.refuse(format!("expected one of {}", LEVELS.join(", ")));
         }
         Some((logger.to_owned(), Value::from(level)))
     };
@@ -274,9 +280,7 @@ fn pod(spec: Field<'_>, name: &str) -> Value {
     for field in POD_FIELDS {
         let mut value = template.get(field).json();
         if super::brokers::select_our_pods(&mut value, (milena_crds::connect::CONNECT, name)) {
-            template
-                .get(field)
-                .remark("where it selects pods by Strimzi's labels, it selects these workers now");
+            template.get(field).remark("selectors that used Strimzi's labels now select these workers");
         }
         set(Some(&mut pod), field, value);
     }
@@ -286,7 +290,7 @@ fn pod(spec: Field<'_>, name: &str) -> Value {
     let mut mounts = list(container.get("volumeMounts"));
     for volume in external.get("volumes").items() {
         let Some(name) = volume.get("name").text() else { continue };
-        // Strimzi takes names that a volume cannot have.
+        // Strimzi accepts names that are not valid volume names.
         let (own, mut volume) = (label(name, MAX_VOLUME_NAME), volume.json());
         mounts.push(json!({ "name": own, "mountPath": format!("/opt/kafka/external-configuration/{name}") }));
         set(Some(&mut volume), "name", own.into());
@@ -306,10 +310,12 @@ fn convert_connector<'a>(
 ) -> Option<Value> {
     let spec = connector.field.get("spec");
     let Some(workers) = connector.cluster().or(connect.map(|connect| connect.name)) else {
-        return connector.field.refuse("it has no label strimzi.io/cluster, which names its KafkaConnect");
+        return connector
+            .field
+            .refuse("the strimzi.io/cluster label, which names the KafkaConnect, is missing");
     };
     let Some(class) = spec.get("class").text_up_to(1024) else {
-        return connector.field.refuse("it has no spec.class");
+        return connector.field.refuse("spec.class is missing");
     };
     let place = conversion.target(String::new(), connector.namespace);
     let was_paused = spec.get("pause").flag().unwrap_or(false).then_some("paused");

@@ -1,4 +1,4 @@
-//! Strimzi's Kafka: a KafkaCluster, and a KafkaMirror that fills it.
+//! Converts Strimzi's Kafka to a KafkaCluster and a KafkaMirror that copies its data.
 
 use milena_crds::names;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use crate::{
     tree::Field,
 };
 
-/// Labels of nodes whose values are the racks here.
+/// Node labels that Milena uses as the rack.
 const ZONE_LABELS: &[&str] = &["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"];
 
 pub fn convert<'a>(
@@ -40,11 +40,11 @@ pub fn convert<'a>(
         }
         _ => own
             .get("quotas")
-            .leave("this plug-in is Java; spec.quotas limits each user, and brokers keep a reserve on disks"),
+            .leave("Milena cannot load this Java plugin; use spec.quotas for per-user limits; brokers already reserve free disk space"),
     }
     match own.at("rack.topologyKey").peek() {
         Some(label) if ZONE_LABELS.contains(&label) => own.get("rack").take(),
-        _ => own.get("rack").leave("racks are the zones of nodes here"),
+        _ => own.get("rack").leave("Milena always uses the node's zone as the rack"),
     }
     if served.iter().any(|listener| listener.tls) {
         keep_authority(conversion, kafka, cluster);
@@ -54,21 +54,21 @@ pub fn convert<'a>(
     conversion.add_mirror(kafka.name, cluster, source, Vec::new());
 }
 
-/// Who may do everything; none where rights are not checked.
+/// Returns the super users, or `None` if authorization is disabled.
 fn super_users(field: Field<'_>) -> Option<Vec<&str>> {
     if field.get("type").peek() == Some("simple") {
         field.get("type").take();
     } else {
         field
             .get("type")
-            .leave("rights are those of KafkaUsers and of Kubernetes' roles here: nothing else is allowed");
+            .leave("unsupported authorizer: only KafkaUser ACLs and Kubernetes RBAC grant access");
     }
     let names =
         field.get("superUsers").texts().into_iter().map(|name| name.strip_prefix("User:").unwrap_or(name));
     field.is_given().then(|| names.collect())
 }
 
-/// Has Strimzi's cluster CA sign for the new brokers, so that clients trust them as they are.
+/// Reuses Strimzi's cluster CA for the new brokers, so that clients need no truststore change.
 fn keep_authority<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, cluster: &Target<'a>) {
     let (certificates, key) =
         (format!("{}-cluster-ca-cert", kafka.name), format!("{}-cluster-ca", kafka.name));
@@ -79,21 +79,21 @@ fn keep_authority<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, clust
         read(&key, "ca.key").and_then(|key| Some((key, read(&certificates, "ca.crt")?)))
     else {
         return kafka.field.remark(format!(
-            "clients have to trust a new authority, that of the ConfigMap {}, unless the Secrets {certificates} and {key} are \
-             converted along with it",
+            "clients must trust the new CA in the ConfigMap {}, unless you add the Secrets {certificates} and {key} to the \
+             input",
             names::authority_config_map(&cluster.name)
         ));
     };
     let data = Data::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), as_pkcs8(&key))]);
     let secret = conversion.secrets.print(cluster.namespace, &names::authority_secret(&cluster.name), data);
-    // Strimzi's authority lasts a year. By these labels the operator takes it for its own, and renews it.
+    // Strimzi's CA is valid for a year. These labels make the operator adopt and renew it.
     let labels = json!({ names::CLUSTER: cluster.name, names::COMPONENT: "authority", names::MANAGED_BY: "milena-operator" });
     if kafka.field.at("spec.clusterCa.generateCertificateAuthority").flag() != Some(false) {
         set(secret.get_mut("metadata"), "labels", labels);
     }
 }
 
-/// How the mirror reaches Strimzi's brokers.
+/// Builds the mirror's connection to Strimzi's brokers.
 fn source(
     conversion: &Conversion<'_>,
     kafka: &Object<'_>,
@@ -103,7 +103,7 @@ fn source(
 ) -> Source {
     let named = conversion.options.login.as_deref();
     let is_super = |name: &str| super_users.is_none_or(|names| names.contains(&name));
-    // The user as which it would log in at a listener.
+    // Finds the user that the mirror would authenticate as on a listener.
     let user_for = |listener: &Listener<'_>| {
         let fits = |user: &&&Object<'_>| match named {
             Some(name) => user.name == name,
@@ -143,9 +143,9 @@ fn source(
             named.or(user_for(listener)),
             is_super("ANONYMOUS"),
         ),
-        None => kafka
-            .field
-            .remark("how the mirror reaches it is a guess: --bootstrap-server and --command-config say it"),
+        None => kafka.field.remark(
+            "the mirror's connection config is a guess: set it with --bootstrap-server and --command-config",
+        ),
     }
     source
 }
@@ -169,14 +169,14 @@ fn log_in(
         None if is_open => &[],
         _ => {
             field.remark(format!(
-                "the mirror connects here, and --command-config has to give it a login; {RIGHTS}"
+                "the mirror uses this listener and needs credentials from --command-config; {RIGHTS}"
             ));
             &[]
         }
     };
     if let (None, Some(login), false) = (user, listener.login(), keys.is_empty()) {
         field.remark(format!(
-            "the mirror logs in here as {name}: make that KafkaUser in Strimzi, of type {login}; {RIGHTS}"
+            "the mirror authenticates on this listener as {name}: create that Strimzi KafkaUser with type {login}; {RIGHTS}"
         ));
     }
     for (key, wanted) in keys {
@@ -184,10 +184,10 @@ fn log_in(
     }
     match listener.configuration.pointer("/brokerCertChainAndKey/secretName").and_then(Value::as_str) {
         Some(secret) => field.remark(format!(
-            "the mirror connects here: unless a public authority signed the certificate in {secret}, name a Secret with its \
-             ca.crt last in source.secrets"
+            "the mirror uses this listener: unless a public CA signed the certificate in {secret}, add a Secret with its \
+             ca.crt as the last entry of source.secrets"
         )),
-        // Last, for a user's Secret has the clients' authority as ca.crt.
+        // This must come last, because the `ca.crt` in a user's Secret is the clients CA.
         None if listener.tls => {
             let authority = format!("{}-cluster-ca-cert", kafka.name);
             source.take_key(&conversion.secrets, (kafka.namespace, &authority, "ca.crt"), "ca.crt", field);

@@ -1,4 +1,4 @@
-//! Strimzi's listeners: a list, or before v1beta2 the three fields `plain`, `tls` and `external`.
+//! Converts Strimzi's listeners: a list, or before v1beta2 the three fields `plain`, `tls` and `external`.
 
 use milena_admin::jaas_options;
 use serde_json::{Value, json};
@@ -11,17 +11,17 @@ use crate::{
     tree::Field,
 };
 
-/// The listeners of old versions: name, port, and whether it has TLS where it does not say.
+/// The fixed listeners of old Strimzi versions: name, port, and whether TLS is on by default.
 const FIXED: &[(&str, u16, bool)] = &[("plain", 9092, false), ("tls", 9093, true), ("external", 9094, true)];
 const TYPES: &[&str] =
     &["internal", "cluster-ip", "nodeport", "loadbalancer", "route", "tlsroute", "ingress"];
 
-/// The setting of a custom listener that has the options of Strimzi's OAuth.
+/// The config key of a custom listener that holds Strimzi's OAuth options.
 const OAUTH_MODULE: &str = "oauthbearer.sasl.jaas.config";
 const NO_CLAIM_CHECK: &str =
-    "Milena has no check of custom claims, and without it more tokens would be taken";
+    "Milena does not support custom claim checks, and dropping the check would accept more tokens";
 
-/// What listeners need of their cluster.
+/// The cluster context needed to convert listeners.
 pub struct Context<'a, 'b> {
     pub kafka: &'b Object<'a>,
     pub cluster: &'b Target<'a>,
@@ -29,7 +29,7 @@ pub struct Context<'a, 'b> {
 }
 
 impl<'a> Context<'a, '_> {
-    /// Those that can be carried over.
+    /// Returns the listeners that can be converted.
     pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
         if !all.is_list() {
             let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());
@@ -40,7 +40,7 @@ impl<'a> Context<'a, '_> {
         let listener = |field: Field<'a>| {
             let port = field.get("port").number(1..=65_535).and_then(|port| u16::try_from(port).ok());
             let Some((name, port)) = field.get("name").text().zip(port) else {
-                return field.refuse("a listener has a name and a port");
+                return field.refuse("a listener requires a name and a port");
             };
             self.listener(field, name, port, false)
         };
@@ -54,13 +54,15 @@ impl<'a> Context<'a, '_> {
             "internal" | "cluster-ip" => None,
             "nodeport" | "loadbalancer" => Some(kind),
             _ => {
-                field.get("type").remark("clients come through one load balancer here: type loadbalancer");
+                field
+                    .get("type")
+                    .remark("converted to type loadbalancer: clients connect through one load balancer");
                 Some("loadbalancer")
             }
         };
         let authentication = match self.authentication(field.get("authentication"), tls) {
             Ok(authentication) => authentication,
-            // Without its login it would be open to everybody.
+            // Drop the whole listener, because without its authentication it would be open to everyone.
             Err(why) => return field.refuse(why),
         };
         let configuration = self.configuration(field, kind, tls);
@@ -75,25 +77,25 @@ impl<'a> Context<'a, '_> {
                 let trusted = json!({ "secretName": self.clients_authority(field), "certificate": "ca.crt" });
                 Ok(json!({ "type": "tls", "tlsTrustedCertificates": [trusted] }))
             }
-            Some("tls") => Err("a login by certificates needs tls: true"),
+            Some("tls") => Err("TLS client authentication requires tls: true"),
             Some("oauth") => self.oauth(field, tls),
             Some("custom") if field.get("listenerConfig").get(OAUTH_MODULE).is_given() => {
                 custom_oauth(field, tls)
             }
             _ => Err(
-                "its login is none of scram-sha-512, tls and oauth, and Java classes cannot be loaded here",
+                "the authentication type must be scram-sha-512, tls or oauth; Milena cannot load Java classes",
             ),
         }
     }
 
-    /// The Secret with the authority of the certificates that users have today.
+    /// Returns the name of the Secret with the CA that signed the existing user certificates.
     fn clients_authority(&mut self, field: Field<'_>) -> String {
         let (from, to) = (self.kafka.namespace, self.cluster.namespace);
         let name = format!("{}-clients-ca-cert", self.kafka.name);
         self.secrets.copy(from, &name, &["ca.crt"], to).unwrap_or_else(|| {
             field.remark(format!(
-                "users' certificates are checked against Strimzi's Secret {name}, which goes with this Kafka: convert that \
-                 Secret along with it"
+                "user certificates are verified with Strimzi's Secret {name}, which is deleted with this Kafka: add that \
+                 Secret to the input"
             ));
             name
         })
@@ -127,21 +129,21 @@ impl<'a> Context<'a, '_> {
         let certificate = match own.get("secretName").text_up_to(253) {
             Some(name) if tls => {
                 self.secrets.keep(self.kafka.namespace, name, self.cluster.namespace);
-                own.remark("this certificate has to name the addresses of Milena's brokers, too");
+                own.remark("this certificate must also cover the addresses of the Milena brokers");
                 let (certificate, key) =
                     (own.get("certificate").text_up_to(253), own.get("key").text_up_to(253));
                 Some(compact(json!({ "secretName": name, "certificate": certificate, "key": key })))
             }
-            _ => own.refuse("it needs a secretName, and tls: true"),
+            _ => own.refuse("requires a secretName and tls: true"),
         };
         let bootstrap = field.get("bootstrap");
         let names = bootstrap.get("alternativeNames").texts().into_iter();
         let names: Vec<_> =
             names.chain(listener.at("overrides.bootstrap.address").text()).take(100).collect();
-        bootstrap.get("host").leave("this name leads to Strimzi's brokers while both run");
+        bootstrap.get("host").leave("this host name points to Strimzi's brokers while both clusters run");
         for (name, annotation) in bootstrap.get("annotations").entries() {
             if name.starts_with("external-dns.") {
-                annotation.leave("this name leads to Strimzi's brokers while both run");
+                annotation.leave("this host name points to Strimzi's brokers while both clusters run");
             }
         }
         let only = |name: &str, kinds: &[&str]| {
@@ -161,12 +163,12 @@ impl<'a> Context<'a, '_> {
     }
 }
 
-/// OAuth as v1 has it, which has no type of that name.
+/// Converts OAuth configured as a `custom` listener, because Strimzi `v1` has no `oauth` type.
 fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
     let config = field.get("listenerConfig");
     let module = config.get(OAUTH_MODULE);
     let options =
-        jaas_options(module.text().unwrap_or_default()).map_err(|_| "its login module cannot be read")?;
+        jaas_options(module.text().unwrap_or_default()).map_err(|_| "its JAAS config cannot be parsed")?;
     let option = |name: &str| options.get(&format!("oauth.{name}")).map(String::as_str);
     if option("custom.claim.check").is_some() {
         return Err(NO_CLAIM_CHECK);
@@ -181,23 +183,25 @@ fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
         match name {
             "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience" => {}
             _ if name.starts_with("ssl.") => {
-                module.leave_part("oauth.ssl.*", "tlsTrustedCertificates names the issuer's authority")
+                module.leave_part("oauth.ssl.*", "set the issuer's CA in tlsTrustedCertificates")
             }
-            _ => module.leave_part(&format!("oauth.{name}"), "Milena has no counterpart of it"),
+            _ => module.leave_part(&format!("oauth.{name}"), "Milena has no equivalent"),
         }
     }
     if way.to_string().contains("${") {
-        module.remark("nothing fills in ${…} here: write the value itself");
+        module.remark("config providers (${…}) are not supported: use the literal value");
     }
     field.get("sasl").take();
     config.get("oauthbearer.sasl.server.callback.handler.class").take();
     if config.get("sasl.enabled.mechanisms").text().is_some_and(|names| names.contains(',')) {
-        config.get("sasl.enabled.mechanisms").remark("a listener has one mechanism here: OAUTHBEARER");
+        config
+            .get("sasl.enabled.mechanisms")
+            .remark("a Milena listener has one SASL mechanism; using OAUTHBEARER");
     }
     Ok(way)
 }
 
-/// Secret and key of each certificate in a list of trusted ones, which names its key or a pattern for keys.
+/// Returns the Secret name and key of each trusted certificate. A list item specifies a key or a key pattern.
 pub fn trusted_certificates<'a>(
     list: Field<'a>,
     namespace: Option<&str>,
@@ -206,7 +210,7 @@ pub fn trusted_certificates<'a>(
     let mut all = Vec::new();
     for item in list.items() {
         let Some(name) = item.get("secretName").text_up_to(253) else {
-            item.leave("its secretName is missing");
+            item.leave("secretName is missing");
             continue;
         };
         if let Some(key) = item.get("certificate").text_up_to(253) {
@@ -221,7 +225,7 @@ pub fn trusted_certificates<'a>(
             keys.filter(|key| key.starts_with(begin) && key.ends_with(end)).map(|key| (name, key.clone())),
         );
         if all.len() == before {
-            item.get("pattern").remark("a key is named here, not a pattern: ca.crt is a guess");
+            item.get("pattern").remark("Milena requires a key name instead of a pattern: assuming ca.crt");
             all.push((name, "ca.crt".to_owned()));
         }
     }

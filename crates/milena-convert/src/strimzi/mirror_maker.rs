@@ -1,4 +1,4 @@
-//! Strimzi's KafkaMirrorMaker2: a KafkaMirror for each of its mirrors.
+//! Converts Strimzi's KafkaMirrorMaker2 to one KafkaMirror per mirror.
 
 use super::{Object, listeners::trusted_certificates};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 
 pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     let spec = object.field.get("spec");
-    // Before v1 mirrors name their clusters by alias.
+    // Before `v1`, mirrors refer to their clusters by alias.
     let clusters = spec.get("clusters").items();
     let by_alias = |alias: Field<'_>| {
         let alias = alias.text();
@@ -58,7 +58,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     if sources.is_empty() {
         return object.field.leave("it has no mirror with a source");
     }
-    object.leave_metadata("a KafkaMirror is made for each of its mirrors");
+    object.leave_metadata("not copied, because each mirror becomes a separate KafkaMirror");
     for cluster in clusters
         .iter()
         .chain([&spec.get("target")])
@@ -71,7 +71,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
     }
 }
 
-/// The KafkaCluster in the place of a target: named after Strimzi's Kafka there, else after its alias.
+/// Returns the KafkaCluster name for a target, derived from its Strimzi Kafka or else from its alias.
 fn target_name(target: Field<'_>) -> String {
     let kafka = target
         .get("bootstrapServers")
@@ -94,7 +94,7 @@ fn source<'a>(
         .zip(field.get(key).text())
     {
         Some((name, key)) => source.take_key(secrets, (namespace, name, key), wanted, field),
-        None => field.or(login).leave(format!("a secretName and its {key} are expected here")),
+        None => field.or(login).leave(format!("expected secretName and {key}")),
     };
     let tls = cluster.get("tls").is_given();
     match login.get("type").text() {
@@ -120,7 +120,7 @@ fn source<'a>(
         }
         _ => {
             source.set_protocol(tls, None);
-            login.leave("its type is none of plain, scram-sha-256, scram-sha-512, tls, oauth and custom");
+            login.leave("the type must be plain, scram-sha-256, scram-sha-512, tls, oauth or custom");
         }
     }
     let trusted = cluster.at("tls.trustedCertificates");
@@ -144,6 +144,6 @@ fn oauth(source: &mut Source, conversion: &Conversion<'_>, login: Field<'_>, nam
         Some(bytes) => source.add_property("sasl.oauthbearer.client.secret", &String::from_utf8_lossy(bytes)),
         None => field
             .or(login)
-            .remark("a mirror gets tokens for a client's id and secret: convert the Secret with that along"),
+            .remark("a mirror obtains tokens with a client ID and secret: add the Secret that holds the client secret to the input"),
     }
 }

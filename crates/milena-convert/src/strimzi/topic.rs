@@ -1,4 +1,4 @@
-//! Strimzi's KafkaTopic.
+//! Converts Strimzi's KafkaTopic.
 
 use milena_crds::{names, partition::MAX_REPLICAS, topic::MAX_PARTITIONS};
 use serde_json::{Value, json};
@@ -9,10 +9,10 @@ use crate::{
     settings,
 };
 
-/// How the topics begin that Strimzi's operators and Cruise Control keep for themselves.
+/// Name prefixes of the internal topics of Strimzi and Cruise Control.
 const STRIMZI_TOPICS: &[&str] = &["__strimzi", "strimzi.cruisecontrol."];
 
-/// Kafka's name of the topic.
+/// Returns the topic's name in Kafka.
 pub fn topic_name<'a>(topic: &Object<'a>) -> &'a str {
     topic.field.at("spec.topicName").text().unwrap_or(topic.name)
 }
@@ -23,14 +23,14 @@ pub fn convert(topic: &Object<'_>, cluster: &Target<'_>) -> Option<Value> {
         return field.refuse(error.to_string());
     }
     if names::is_internal(name) || STRIMZI_TOPICS.iter().any(|begin| name.starts_with(begin)) {
-        return field.refuse("this topic is Kafka's or Strimzi's own");
+        return field.refuse("internal topic of Kafka or Strimzi");
     }
     if field.at("metadata.annotations").get("strimzi.io/managed").peek() == Some("false") {
         return field
-            .refuse("Strimzi does not manage this topic, so it may differ; the mirror brings it as it is");
+            .refuse("Strimzi does not manage this topic, so the spec may be outdated; the mirror copies the actual topic");
     }
     if !spec.get("partitions").is_given() {
-        field.remark("it names no number of partitions: the mirror gives it the source's, which then belongs into this file");
+        field.remark("spec.partitions is not set: the mirror uses the source's partition count; add it to this file afterwards");
     }
     let own = object_name(topic.name);
     let spec = json!({

@@ -1,4 +1,4 @@
-//! Strimzi's KafkaUser.
+//! Converts Strimzi's KafkaUser.
 
 use serde_json::{Value, json};
 
@@ -26,12 +26,12 @@ const OPERATIONS: &[&str] = &[
     "TwoPhaseCommit",
 ];
 
-/// How the user logs in.
+/// Returns the user's authentication type.
 pub fn login(user: &Object<'_>) -> Option<&'static str> {
     user.field.at("spec.authentication.type").one_of(LOGINS)
 }
 
-/// Kafka's name of the user.
+/// Returns the user's principal name in Kafka.
 pub fn user_name(user: &Object<'_>) -> String {
     let before = if matches!(login(user), Some("tls" | "tls-external")) { "CN=" } else { "" };
     format!("{before}{}", user.name)
@@ -40,16 +40,16 @@ pub fn user_name(user: &Object<'_>) -> String {
 pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secrets<'a>) -> Option<Value> {
     let (spec, login) = (user.field.get("spec"), login(user));
     if login.is_none() && spec.get("authentication").is_given() {
-        return user.field.refuse(format!("its authentication.type is none of {}", LOGINS.join(", ")));
+        return user.field.refuse(format!("authentication.type must be one of {}", LOGINS.join(", ")));
     }
-    // Both operators make a Secret of their object's name.
+    // Both operators create a Secret named after the KafkaUser, so the names must differ.
     let has_secret = matches!(login, Some("scram-sha-512" | "tls"));
     let name = object_name(&format!("{}{}", user.name, if has_secret { SUFFIX } else { "" }));
     let password = (login == Some("scram-sha-512")).then(|| password(user, cluster, secrets));
     if login == Some("tls") {
         secrets.take(user.namespace, user.name, &[]);
         spec.get("authentication").remark(format!(
-            "the certificate in the Secret {} stays good until it ends; Milena keeps one renewed in the Secret {name}",
+            "the certificate in the Secret {} stays valid until it expires; Milena issues and renews a new one in the Secret {name}",
             user.name
         ));
     }
@@ -64,7 +64,7 @@ pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secret
     Some(user.with_metadata(cluster.object("KafkaUser", &name, spec)))
 }
 
-/// Where the password is that the user has today.
+/// Returns a reference to the user's current password.
 fn password<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secrets<'a>) -> Value {
     let authentication = user.field.at("spec.authentication");
     let source = authentication.at("password.valueFrom.secretKeyRef");
@@ -77,7 +77,7 @@ fn password<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secrets<'
         Some((name, key)) => copy(secrets).unwrap_or((name.to_owned(), key)),
         None => copy(secrets).unwrap_or_else(|| {
             authentication.remark(format!(
-                "the password is read from Strimzi's Secret {}, which goes with this KafkaUser: convert that Secret along with it",
+                "the password is read from Strimzi's Secret {}, which is deleted with this KafkaUser: add that Secret to the input",
                 user.name
             ));
             (user.name.to_owned(), "password")
@@ -96,7 +96,7 @@ fn acls(authorization: Field<'_>) -> Vec<Value> {
             Ok(rule) => rules.push(rule),
             Err(why) if is_denial => {
                 authorization.leave(format!(
-                    "a rule that denies cannot be read, and the others would allow too much: {why}"
+                    "a deny rule is invalid, and the remaining rules would allow too much: {why}"
                 ));
                 return Vec::new();
             }
@@ -106,11 +106,11 @@ fn acls(authorization: Field<'_>) -> Vec<Value> {
     rules
 }
 
-/// A rule whole or not at all: without one of its fields it would be about something else.
+/// Converts a rule completely or not at all, because dropping a field would change its meaning.
 fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
     let resource = field.get("resource");
     let word = |field: Field<'_>, name: &str, words: &[&'static str]| {
-        field.one_of(words).ok_or_else(|| format!("{name} is one of {}", words.join(", ")))
+        field.one_of(words).ok_or_else(|| format!("{name} must be one of {}", words.join(", ")))
     };
     if is_denial {
         word(field.get("type"), "type", &["allow", "deny"])?;
@@ -125,13 +125,13 @@ fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
         .is_given()
         .then(|| word(pattern, "resource.patternType", &["literal", "prefix"]))
         .transpose()?;
-    // Older versions have one operation a rule.
+    // Older Strimzi versions have one operation per rule.
     let named = field.get("operations").items().into_iter().chain([field.get("operation")]);
     let operations = named.filter(|one| one.is_given()).map(|one| word(one, "an operation", OPERATIONS));
     let operations: Vec<_> = operations.collect::<Result<_, _>>()?;
     let host = field.get("host").text_up_to(253);
     if operations.is_empty() || field.get("host").is_left_out() {
-        return Err("its operations are missing, or its host is no address".to_owned());
+        return Err("operations is missing or host is invalid".to_owned());
     }
     let pattern = pattern.filter(|pattern| *pattern == "prefix" && kind != "cluster");
     Ok(compact(json!({
@@ -142,7 +142,7 @@ fn rule(field: Field<'_>, is_denial: bool) -> Result<Value, String> {
     })))
 }
 
-/// Quotas of a user, or of every user.
+/// Converts a user's quotas or the default quotas.
 pub fn quotas(field: Field<'_>) -> Value {
     let share = |name: &str| {
         let number = field
@@ -151,7 +151,7 @@ pub fn quotas(field: Field<'_>) -> Value {
             .parse::<f64>()
             .ok()
             .filter(|number| number.is_finite() && *number >= 0.0);
-        number.or_else(|| field.get(name).refuse("a number from 0 on is expected here"))
+        number.or_else(|| field.get(name).refuse("expected a non-negative number"))
     };
     compact(json!({
         "producerByteRate": field.get("producerByteRate").number(1..=i64::MAX),

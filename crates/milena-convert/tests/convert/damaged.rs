@@ -1,4 +1,4 @@
-//! Whatever is done to a file, nothing panics, and what is printed is read back as our objects.
+//! Converts randomly corrupted files. Nothing may panic, and the output must deserialize as Milena resources.
 
 use milena_crds::{KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaTopic, KafkaUser, settings};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
@@ -33,7 +33,7 @@ const WORDS: &[&str] = &[
     "deny",
     "tls",
 ];
-/// What Kubernetes defines is passed on unchecked.
+/// Standard Kubernetes fields are passed through without validation.
 const UNCHECKED: &str = "/spec/pod";
 
 fn damage(text: &str, random: &mut StdRng) -> String {
@@ -78,7 +78,7 @@ fn damaged_files_give_objects_or_a_message() {
             assert_eq!(check(object), Ok(()), "seed {seed}:\n{printed}");
         }
     }
-    assert!(read > ROUNDS / 2, "most damage leaves YAML: {read}");
+    assert!(read > ROUNDS / 2, "most corrupted files should still parse: {read}");
 }
 
 fn check(object: Value) -> Result<(), String> {

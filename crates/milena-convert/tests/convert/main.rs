@@ -1,5 +1,5 @@
-//! Whole conversions. Each file in `files` has beside it what is printed (`.out`) and what is told (`.notes`); the tests of
-//! the definitions give the former to an API server.
+//! End-to-end conversion tests. Each input in `files` has its expected output (`.out`) and notes (`.notes`)
+//! next to it. The CRD tests also submit the `.out` files to an API server.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod damaged;
@@ -103,7 +103,7 @@ fn samples_become_what_stands_beside_them() {
 
 #[test]
 fn clients_go_on_trusting_and_being_trusted() {
-    // As Strimzi has made them: RSA, and for years not in PKCS #8.
+    // Use a key like Strimzi's: RSA in PKCS #1 format.
     let openssl = |script: &str| {
         String::from_utf8(Command::new("sh").args(["-c", script]).output().unwrap().stdout).unwrap()
     };
@@ -163,7 +163,7 @@ fn what_is_not_carried_over_opens_nothing() {
     let converted =
         converted("-", sample("listed.yaml").replace("operations: [All]", "operations: [Al]")).unwrap();
     assert_eq!(find(&converted, "KafkaUser", "billing-milena")["spec"].get("authorization"), None);
-    assert!(notes(&converted).contains("a rule that denies cannot be read"));
+    assert!(notes(&converted).contains("a deny rule is invalid"));
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_custom_listener_with_strimzis_oauth_takes_tokens() {
         *way,
         json!({ "type": "oauth", "validIssuerUri": "https://a", "jwksEndpointUri": "https://a/keys" })
     );
-    assert!(notes(&converted).contains("oauth.groups.claim: Milena has no counterpart"));
+    assert!(notes(&converted).contains("oauth.groups.claim: Milena has no equivalent"));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn options_say_names_and_how_the_source_is_reached() {
         json!({ "cluster": "demo", "serving": "Source", "source": source })
     );
     assert_eq!(content(find(&alone, "Secret", "old-kafka-source"), "ca.crt"), "-----BEGIN ca.pem");
-    assert_eq!(notes(&alone), "client.properties:6: left out: acks: a mirror has no use for it\n");
+    assert_eq!(notes(&alone), "client.properties:6: left out: acks: not used by a mirror\n");
 
     let options = Options { client: Vec::new(), login: Some("billing".to_owned()), ..options };
     let listed = convert(&[input("-", sample("listed.yaml"))], &options).unwrap();

@@ -1,4 +1,4 @@
-//! Files as editors, shells and pages leave them.
+//! Tests input as editors, shells and web pages produce it: different encodings, line endings and formatting.
 
 use super::*;
 
@@ -58,19 +58,19 @@ fn what_cannot_be_read_is_said_with_its_line() {
     let doubling: String =
         (1..60).map(|level| format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1)).collect();
     for (text, said) in [
-        ("kind: Kafka\nspec:\n\tkafka: {}".to_owned(), "f:3: there is a tabulator"),
+        ("kind: Kafka\nspec:\n\tkafka: {}".to_owned(), "f:3: found a tab character"),
         ("kind: Kafka\nspec:\n  replicas: {{ .Values.replicas }}".to_owned(), "f:3: this is a template"),
-        ("kind: Kafka\n\tspec: {}".to_owned(), "f:2: there is a tabulator"),
-        ("kind: Kafka\nspec: {}\nkind: KafkaTopic".to_owned(), "f:3: a second object begins here"),
-        ("kind: Kafka\nspec: [\n".to_owned(), "this is no YAML"),
+        ("kind: Kafka\n\tspec: {}".to_owned(), "f:2: found a tab character"),
+        ("kind: Kafka\nspec: {}\nkind: KafkaTopic".to_owned(), "f:3: a second resource starts here"),
+        ("kind: Kafka\nspec: [\n".to_owned(), "invalid YAML"),
         ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u begins a letter"),
-        ("PK\u{3}\u{4}\0\0zip".to_owned(), "f: this is no text"),
-        (format!("kind: &a0 Kafka\n{doubling}"), "repeats more"),
+        ("PK\u{3}\u{4}\0\0zip".to_owned(), "f: not a text file"),
+        (format!("kind: &a0 Kafka\n{doubling}"), "expand beyond the limit"),
         (
             format!("kind: Kafka\na: {}{}{}", "&n [".repeat(50), "x".repeat(1 << 20), "]".repeat(50)),
             "limit of 64 MiB",
         ),
-        (format!("kind: {}", "[".repeat(100) + &"]".repeat(100)), "nested deeper"),
+        (format!("kind: {}", "[".repeat(100) + &"]".repeat(100)), "nested too deeply"),
     ] {
         let error = converted("f", text).unwrap_err().to_string();
         assert!(error.contains(said), "{said}: {error}");

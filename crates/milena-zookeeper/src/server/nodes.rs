@@ -1,4 +1,4 @@
-//! Nodes as clients see them: their own, and those that show the cluster.
+//! Merges client-created nodes and Kafka's generated nodes into one tree.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl<C: Cluster> Server<C> {
-    /// A node's data and numbers, whosever it is.
+    /// Returns the data and `Stat` of a client-created or generated node.
     pub(super) fn node(&self, path: &str, client: &Client) -> Option<(Option<Bytes>, Stat)> {
         match Place::of(path) {
             Place::General => self.tree.get(path).map(|(content, stat)| (content.data.clone(), stat)),
@@ -36,8 +36,8 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// Numbers of a node of the cluster. Nobody counts how often it was written: its version is made from its data, so that
-    /// who names a version writes only if nothing has changed since.
+    /// Builds the `Stat` of a generated node. Unless the cluster tracks a version for it, the version is a
+    /// hash of the data, so that a conditional write succeeds only if the data is unchanged.
     fn stat(&self, seen: &Seen) -> Stat {
         let (first, first_ms) = self.first;
         let version = || {
@@ -53,7 +53,7 @@ impl<C: Cluster> Server<C> {
             version: seen.version.unwrap_or_else(|| seen.data.as_ref().map_or(0, |_| version())),
             children_version: count(seen.children),
             acl_version: 0,
-            // Any session but none.
+            // Any nonzero session ID marks the node as ephemeral.
             owner: i64::from(seen.is_owned),
             data_length: count(seen.data.as_ref().map_or(0, Vec::len)),
             children: count(seen.children),
@@ -75,15 +75,16 @@ impl<C: Cluster> Server<C> {
         }
     }
 
-    /// Whether a client may do that with a node. All may read what is the cluster's.
+    /// Checks a client's permission on a node. Everyone may read generated nodes.
     pub(super) fn check(&self, path: &str, asker: &Asker, permission: i32) -> Result<(), Code> {
         let list: Option<&[Acl]> = self.tree.get(path).map(|(content, _)| &*content.acl);
         list.map_or(Ok(()), |list| acl::check(list, &asker.names, permission))
     }
 
-    /// What happened to a node of the cluster between two pictures.
+    /// Returns the events for a generated node between the snapshot `before` and the current snapshot.
     pub(super) fn differences(&self, before: &C, path: &str) -> Vec<Event> {
-        // Which address a broker is told by depends on who asks: what is compared is what one client would see.
+        // Advertised addresses depend on the client, so compare both snapshots for the same placeholder
+        // client.
         let unspecified = ([0, 0, 0, 0], 0).into();
         let client = Client { remote: unspecified, local: unspecified };
         let place = Place::of(path);

@@ -1,4 +1,4 @@
-//! What each request does, and what is answered.
+//! Request handlers.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
     wishes::{self, Effect},
 };
 
-/// Who asks.
+/// The client that sent a request.
 pub(super) struct Asker {
     pub connection: ConnectionId,
     pub session: i64,
@@ -27,7 +27,7 @@ pub(super) struct Asker {
     pub names: Vec<Id>,
 }
 
-/// What a request comes to.
+/// The outcome of a request: an immediate response, or a cluster change to wait for.
 pub(super) enum Next {
     Reply(Reply),
     Wait(Wish, Wants),
@@ -94,14 +94,14 @@ impl<C: Cluster> Server<C> {
         Ok(Next::Reply(reply))
     }
 
-    /// A write by itself.
+    /// Handles a write outside a transaction.
     fn write(&mut self, asker: &Asker, request: Request<'_>, now: Now) -> Result<Next, Code> {
         let path = written(&request).unwrap_or_default();
         let place = Place::of(path);
         if matches!(place, Place::General | Place::Root) {
             self.zxid += 1;
             let step = self.step(asker, request, now);
-            // One that failed has changed nothing.
+            // Committing is safe after a failure, because a failed operation changes nothing.
             self.tell_all();
             return Ok(Next::Reply(match step? {
                 Step::Created(path, stat) => Reply::Path(path, stat),
@@ -138,7 +138,7 @@ impl<C: Cluster> Server<C> {
         })
     }
 
-    /// All steps or none.
+    /// Runs the operations atomically.
     fn transaction(&mut self, asker: &Asker, steps: Vec<Request<'_>>, now: Now) -> Vec<Step> {
         self.zxid += 1;
         let all = steps.len();
@@ -159,7 +159,7 @@ impl<C: Cluster> Server<C> {
         done
     }
 
-    /// A change of clients' nodes, alone or in a transaction.
+    /// Applies one operation to client-created nodes, alone or within a transaction.
     fn step(&mut self, asker: &Asker, request: Request<'_>, now: Now) -> Result<Step, Code> {
         let change = Change { client: &asker.names, zxid: self.zxid, ms: now.unix_ms };
         let path = written(&request).unwrap_or_default();
@@ -203,7 +203,7 @@ impl<C: Cluster> Server<C> {
     }
 }
 
-/// The path that a request writes.
+/// Returns the path that a request writes or checks.
 pub(super) fn written<'a>(request: &Request<'a>) -> Option<&'a str> {
     match request {
         Request::Create { path, .. }

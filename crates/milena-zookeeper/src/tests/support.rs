@@ -1,4 +1,4 @@
-//! A cluster of two brokers, and clients that speak to the server.
+//! A fake cluster, and a harness that acts as the server's clients.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::{
     jute::{Frame, Reader},
 };
 
-/// Brokers 1 and 2, and topics with their settings.
+/// Fake cluster metadata.
 #[derive(Clone, Debug, Default)]
 pub struct Fake {
     pub topics: BTreeMap<String, (Vec<Partition>, Config)>,
@@ -18,7 +18,7 @@ pub struct Fake {
     pub configs: BTreeMap<Option<i32>, Config>,
 }
 
-/// A partition of broker 1.
+/// Returns a partition led by broker 1.
 pub fn partition(version: i32) -> Partition {
     let state = PartitionState { leader: Some(1), leader_epoch: 3, version, isr: vec![1] };
     Partition { replicas: vec![1, 2], state: Some(state) }
@@ -35,7 +35,7 @@ impl Cluster for Fake {
         let port = u16::try_from(9090 + id).unwrap();
         let plain = Endpoint { protocol: "PLAINTEXT", host: "localhost".to_owned(), port };
         let encrypted = Endpoint { protocol: "SSL", host: "::1".to_owned(), port };
-        // Broker 1 takes nobody who speaks plain text.
+        // Broker 1 has no plaintext listener.
         let endpoints = if id == 1 { vec![encrypted] } else { vec![plain] };
         self.brokers.contains(&id).then_some(Broker { endpoints, rack: None })
     }
@@ -68,19 +68,19 @@ impl Cluster for Fake {
     }
 }
 
-/// A server, its clock, and what it has sent.
+/// A server with a manual clock and a record of its output.
 pub struct Desk {
     pub server: Server<Fake>,
     pub now: Duration,
     sent: Vec<Output>,
 }
 
-/// What a client hears.
+/// Something that a client receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// Number, error and content of an answer.
+    /// A response: xid, error code and body.
     Answer(i32, i32, Vec<u8>),
-    /// Kind and path of an event.
+    /// A watch event: type and path.
     Event(i32, String),
     /// The connection is closed.
     Closed,
@@ -98,7 +98,8 @@ impl Desk {
         Now { unix_ms: 1_800_000_000_000 + ms, uptime: self.now }
     }
 
-    /// Connects with a time-out of ten seconds; answers session and password, which are 0 where there is none.
+    /// Connects with a 10-second timeout. Returns the session ID and password, which are zero if no session
+    /// is granted.
     pub fn connect(&mut self, id: ConnectionId, session: (i64, [u8; 16])) -> (i64, [u8; 16]) {
         let mut frame = Frame::new();
         frame.int(0).long(0).int(10_000).long(session.0).buffer(Some(&session.1)).bool(false);
@@ -114,7 +115,7 @@ impl Desk {
         (session, reader.buffer().unwrap().unwrap().try_into().unwrap())
     }
 
-    /// Sends a request, and fulfils what is wished by `fulfil`.
+    /// Sends a request, and calls `fulfil` if it requests a cluster change.
     pub fn ask_and(
         &mut self,
         id: ConnectionId,
@@ -148,7 +149,7 @@ impl Desk {
         self.ask_and(id, kind, write, |_, wish| panic!("{wish:?}"))
     }
 
-    /// Makes a node; answers its path.
+    /// Creates a node and returns its path.
     pub fn create(&mut self, id: ConnectionId, path: &str, flags: i32) -> Result<String, i32> {
         let made = self.ask(id, 1, |frame| create(frame, path, b"data", flags))?;
         Ok(Reader::new(&made).text().unwrap().to_owned())
@@ -169,7 +170,7 @@ impl Desk {
         Ok(Reader::new(&told).list(Reader::text).unwrap().into_iter().map(str::to_owned).collect())
     }
 
-    /// Events and the end of a connection since the last call.
+    /// Returns what a connection has received since the last call.
     pub fn heard(&mut self, id: ConnectionId) -> Vec<Heard> {
         self.sent.extend(self.server.take_output());
         let is_own =
@@ -201,7 +202,7 @@ impl Desk {
     }
 }
 
-/// The body of a request that makes a node.
+/// Writes the body of a create request.
 pub fn create(frame: &mut Frame, path: &str, data: &[u8], flags: i32) {
     frame.text(path).buffer(Some(data)).list(&acl::open(), |frame, acl| acl.write(frame)).int(flags);
 }

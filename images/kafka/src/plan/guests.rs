@@ -1,73 +1,77 @@
-//! The containers whose brokers the host runs: which there are, and which are running now. Pure.
+//! Tracks the guests, which are the containers whose brokers run in the host, and which of them are
+//! connected. Does no I/O.
 
 use std::collections::BTreeMap;
 
 use super::listeners::{Address, endpoints};
 
-/// With the host, as many brokers as one process runs.
+/// Maximum number of guests. One process runs at most 100 brokers, including the host's.
 const MOST_GUESTS: usize = 99;
 
-/// What a guest's broker has of its own.
+/// The per-broker configuration of a guest.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Guest {
-    /// What its clients are told, by listener.
+    /// Advertised addresses by listener name.
     pub advertised: BTreeMap<String, Address>,
-    /// Empty where it has none.
+    /// The rack, or empty if there is none.
     pub rack: String,
 }
 
 impl Guest {
-    /// As two words of a line, which tabs divide.
+    /// Encodes the guest as two tab-separated fields.
     pub fn to_words(&self) -> String {
         let told: Vec<String> =
             self.advertised.iter().map(|(name, told)| format!("{name}://{told}")).collect();
         format!("{}\t{}", told.join(","), self.rack.replace(['\t', '\n'], " "))
     }
 
-    /// Reads those words.
+    /// Decodes the fields written by `to_words`.
     pub fn from_words(advertised: &str, rack: &str) -> Result<Guest, String> {
         let advertised = endpoints("advertised.listeners", advertised)?.into_iter().collect();
         Ok(Guest { advertised, rack: rack.to_owned() })
     }
 }
 
-/// By id. A broker whose data the host has is known before its container has said anything.
+/// Guests by broker ID. The value is `None` if the host has the broker's data but its container has not
+/// connected yet.
 pub type Known = BTreeMap<i32, Option<Guest>>;
 
 /// The guests of a host.
 pub struct Guests {
     host: i32,
-    /// The names of the host's listeners, in order.
+    /// The host's listener names, sorted.
     listeners: Vec<String>,
     known: Known,
-    /// Open connections by guest: a container that restarts may be back before its old one is seen to end.
+    /// Number of open connections per guest. A restarted container may reconnect before its old connection is
+    /// seen to close.
     connections: BTreeMap<i32, usize>,
 }
 
 impl Guests {
-    /// `with_data`: the brokers whose data the host has from earlier starts.
+    /// Creates the registry. `with_data` lists the brokers whose data the host has from earlier runs.
     pub fn new(host: i32, mut listeners: Vec<String>, with_data: impl IntoIterator<Item = i32>) -> Guests {
         listeners.sort();
         let known = with_data.into_iter().filter(|id| *id != host).map(|id| (id, None)).collect();
         Guests { host, listeners, known, connections: BTreeMap::new() }
     }
 
-    /// All that there are.
+    /// Returns all known guests.
     pub fn known(&self) -> &Known {
         &self.known
     }
 
-    /// Whether that guest's container runs.
+    /// Returns whether a guest's container is connected.
     pub fn is_present(&self, id: i32) -> bool {
         self.connections.contains_key(&id)
     }
 
-    /// Whether so many brokers are there, and every one that has data.
+    /// Returns whether at least `brokers` brokers are present, including every broker that has data.
     pub fn are_complete(&self, brokers: usize) -> bool {
         self.connections.len() >= self.known.len().max(brokers.saturating_sub(1))
     }
 
-    /// A container has connected; the answer is its broker's id. One without an id takes the place of a guest that is away.
+    /// Registers a container's connection and returns its broker ID. A container without an ID takes over the
+    /// ID of a disconnected guest if there is one.
     pub fn admit(&mut self, id: Option<i32>, guest: Guest) -> Result<i32, String> {
         if !guest.advertised.keys().eq(&self.listeners) {
             return Err(format!("every container needs the same listeners: {}", self.listeners.join(", ")));
@@ -88,7 +92,7 @@ impl Guests {
         Ok(id)
     }
 
-    /// A connection that was admitted has ended.
+    /// Records that an admitted connection has closed.
     pub fn note_left(&mut self, id: i32) {
         if let Some(others) = self.connections.remove(&id).filter(|open| *open > 1).map(|open| open - 1) {
             self.connections.insert(id, others);
@@ -114,7 +118,7 @@ mod tests {
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
         assert_eq!(guests.admit(Some(2), guest("b")), Err("another container has the id 2".to_owned()));
         assert!(guests.admit(Some(5), guest("b")).is_err());
-        // It has restarted, and its old connection ends later.
+        // The container restarts, and its old connection closes later.
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
         guests.note_left(2);
         assert!(guests.is_present(2));

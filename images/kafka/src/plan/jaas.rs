@@ -1,10 +1,11 @@
-//! The users in a configuration of JAAS: a file with sections, or the login modules of one setting.
+//! Extracts users from a JAAS configuration, which is either a file with sections or a `sasl.jaas.config`
+//! value.
 
 use std::{collections::BTreeMap, iter::Peekable, mem, str::Chars};
 
 const FILE_OPTION: &str = "-Djava.security.auth.login.config=";
 
-/// A login module's class, and its options.
+/// A login module's class name and options.
 type Module = (String, BTreeMap<String, String>);
 
 enum Token {
@@ -12,23 +13,24 @@ enum Token {
     Sign(char),
 }
 
-/// The file that Java's options in `KAFKA_OPTS` name.
+/// Returns the JAAS file named by the JVM options in `KAFKA_OPTS`.
 pub fn file_in(options: &str) -> Option<&str> {
     let mut words = options.split_whitespace().map(|option| option.trim_matches(['"', '\'']));
     words.find_map(|option| option.strip_prefix(FILE_OPTION)).map(|file| file.trim_start_matches('='))
 }
 
-/// Names and passwords of those who may log in at a broker.
+/// Returns the names and passwords of the users that a broker accepts.
 pub fn users(text: &str) -> Result<Vec<(String, String)>, &'static str> {
     Ok(modules(text, "KafkaServer")?.iter().flat_map(users_of).collect())
 }
 
-/// The name and password with which a client logs in.
+/// Returns a client's user name and password.
 pub fn client_login(text: &str) -> Result<Option<(String, String)>, &'static str> {
     Ok(modules(text, "KafkaClient")?.iter().find_map(own_login))
 }
 
-/// Those of the sections whose names end so. The error says nothing of the text, in which a password may stand anywhere.
+/// Returns the login modules in the sections whose names end with `section`. Errors never quote the input,
+/// which may contain a password anywhere.
 fn modules(text: &str, section: &str) -> Result<Vec<Module>, &'static str> {
     let mut letters = text.chars().peekable();
     let (mut modules, mut words, mut options) = (Vec::new(), Vec::<String>::new(), BTreeMap::new());
@@ -38,7 +40,7 @@ fn modules(text: &str, section: &str) -> Result<Vec<Module>, &'static str> {
             Some(Token::Word(word)) => words.push(word),
             Some(Token::Sign('=')) => match (words.pop(), token(&mut letters)?) {
                 (Some(name), Some(Token::Word(value))) => drop(options.insert(name, value)),
-                _ => return Err("an option is like user_alice=\"secret\""),
+                _ => return Err("expected an option such as user_alice=\"secret\""),
             },
             Some(Token::Sign('{')) => is_wanted = words.drain(..).any(|name| name.ends_with(section)),
             end => {
@@ -58,7 +60,7 @@ fn own_login((_, options): &Module) -> Option<(String, String)> {
 
 fn users_of(module @ (class, options): &Module) -> Vec<(String, String)> {
     if class.ends_with("ScramLoginModule") {
-        // The brokers' own login, which a cluster that works has as a user.
+        // These are the inter-broker credentials, which must exist as a user in any working cluster.
         return own_login(module).into_iter().collect();
     }
     let named = options
@@ -82,9 +84,9 @@ fn token(letters: &mut Peekable<Chars<'_>>) -> Result<Option<Token>, &'static st
             '"' | '\'' => {
                 return quoted(letters, letter)
                     .map(|word| Some(Token::Word(word)))
-                    .ok_or("a quote is not closed");
+                    .ok_or("unterminated quoted string");
             }
-            // The backslash of a line that goes on, as a file of properties would have it.
+            // Skip backslashes, which are line continuations in a properties file.
             letter if letter.is_whitespace() || letter == '\\' => {}
             letter => {
                 let mut word = String::from(letter);

@@ -1,4 +1,4 @@
-//! Where clients connect, and what they are told.
+//! Derives the listeners and their advertised addresses.
 
 use std::fmt;
 
@@ -12,14 +12,14 @@ const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// A host, which may be empty, and a port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Address {
-    /// Without brackets.
+    /// The host, without IPv6 brackets.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
 impl Address {
-    /// `HOST:PORT`. `hostname -i` puts several addresses there: the first counts.
+    /// Parses `HOST:PORT`. If there are several hosts, as from `hostname -i`, the first is used.
     pub fn parse(text: &str) -> Option<Address> {
         let (hosts, port) = text.rsplit_once(':')?;
         let host = hosts.split_whitespace().next().unwrap_or_default().trim_matches(['[', ']']);
@@ -27,12 +27,12 @@ impl Address {
         Some(Address { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0)? })
     }
 
-    /// The same, with that host where it has none.
+    /// Returns the address with `host` filled in if its own host is empty.
     pub fn or_host(&self, host: &str) -> Address {
         Address { host: if self.host.is_empty() { host } else { &self.host }.to_owned(), port: self.port }
     }
 
-    /// Whether only this container reaches it.
+    /// Returns whether the host is a loopback address.
     pub fn is_loopback(&self) -> bool {
         ["localhost", "127.0.0.1", "::1"].contains(&self.host.as_str())
     }
@@ -47,47 +47,47 @@ impl fmt::Display for Address {
 /// A listener for clients.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listener {
-    /// In capitals.
+    /// The listener name in uppercase.
     pub name: String,
-    /// One of Kafka's four.
+    /// The security protocol, one of `PROTOCOLS`.
     pub protocol: &'static str,
-    /// Where it listens.
+    /// The bind address.
     pub address: Address,
-    /// What its clients are told; without a host, the address that they have reached.
+    /// The advertised address. If its host is empty, clients get the address that they connected to.
     pub advertised: Address,
-    /// Its mechanisms of SASL.
+    /// The enabled SASL mechanisms.
     pub mechanisms: Vec<&'static str>,
-    /// Whether clients log in by certificates.
+    /// Whether clients must authenticate with a certificate.
     pub requires_certificate: bool,
-    /// How subjects of certificates become users.
+    /// The value of `ssl.principal.mapping.rules`.
     pub principal_rules: Option<String>,
 }
 
 impl Listener {
-    /// Whether clients log in by SASL.
+    /// Returns whether the listener uses SASL.
     pub fn has_sasl(&self) -> bool {
         self.protocol.starts_with("SASL")
     }
 
-    /// Whether it is encrypted.
+    /// Returns whether the listener uses TLS.
     pub fn has_tls(&self) -> bool {
         self.protocol.ends_with("SSL")
     }
 
-    /// Takes its own value of a setting out.
+    /// Removes and returns this listener's override of a config key.
     pub fn take_own(&self, settings: &mut Settings, name: &str) -> Option<String> {
         settings.take(&format!("listener.name.{}.{name}", self.name))
     }
 }
 
-/// Where programs of this container reach its broker without logging in.
+/// Returns a loopback address at which programs in this container reach the broker without authentication.
 pub fn open_address(listeners: &[Listener]) -> Result<String, String> {
     let open = listeners.iter().find(|listener| listener.protocol == "PLAINTEXT");
     open.map(|listener| format!("127.0.0.1:{}", listener.address.port))
-        .ok_or_else(|| "every listener asks for TLS or a login".to_owned())
+        .ok_or_else(|| "every listener requires TLS or authentication".to_owned())
 }
 
-/// The names and addresses of a setting such as `listeners`.
+/// Parses the names and addresses in a config value such as `listeners`.
 pub fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, String> {
     let endpoint = |text: &str| {
         let (name, address) = text.split_once("://")?;
@@ -99,7 +99,7 @@ pub fn endpoints(setting: &str, text: &str) -> Result<Vec<(String, Address)>, St
     list(text).map(|text| endpoint(text).ok_or_else(|| wrong(text))).collect()
 }
 
-/// The listeners for clients, and the controller's address.
+/// Consumes the listener config. Returns the client listeners and the controller address.
 pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>, Option<Address>), String> {
     let mut advertised =
         endpoints("advertised.listeners", &settings.take("advertised.listeners").unwrap_or_default())?;
@@ -111,7 +111,7 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
     given.retain(|(name, _)| !is_controller(name));
     advertised.retain(|(name, _)| !is_controller(name));
     let protocols = settings.take("listener.security.protocol.map").unwrap_or_default();
-    // Kafka takes a protocol there for the listener of that name.
+    // Kafka treats the inter-broker protocol as a listener name.
     let inner = settings.take_first(&["inter.broker.listener.name", "security.inter.broker.protocol"]);
     if *role == Role::Controller {
         return Ok((Vec::new(), controller));
@@ -128,7 +128,7 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
         if let Some(other) =
             listeners.iter().find(|other| other.name == name || other.address.port == address.port)
         {
-            return Err(format!("listeners: {} and {name} need a name and a port each", other.name));
+            return Err(format!("listeners: {} and {name} must have different names and ports", other.name));
         }
         let told =
             advertised.iter().find(|(known, _)| *known == name).map_or(&address, |(_, told)| told).clone();
@@ -142,13 +142,13 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
             principal_rules: None,
         });
     }
-    // Its address is one that the container itself reaches.
+    // Put the inter-broker listener first, because its address is reachable from inside the container.
     let inner = inner.unwrap_or_default();
     listeners.sort_by_key(|listener| !listener.name.eq_ignore_ascii_case(&inner));
     Ok((listeners, controller))
 }
 
-/// Where the images listen when they are not told.
+/// Returns the listeners that the Kafka images use if `listeners` is not set.
 fn usual_listeners(
     settings: &mut Settings,
     advertised: &mut Vec<(String, Address)>,
@@ -178,6 +178,6 @@ fn protocol_of(name: &str, protocols: &str) -> Result<&'static str, String> {
         .find(|(known, _)| known.trim().eq_ignore_ascii_case(name))
         .map_or(name, |(_, said)| said.trim());
     PROTOCOLS.into_iter().find(|known| known.eq_ignore_ascii_case(said)).ok_or_else(|| {
-        format!("listener.security.protocol.map gives listener {name} none of {}", PROTOCOLS.join(", "))
+        format!("listener.security.protocol.map must map listener {name} to one of {}", PROTOCOLS.join(", "))
     })
 }

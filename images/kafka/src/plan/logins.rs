@@ -1,4 +1,4 @@
-//! Mechanisms of SASL, and who has which password.
+//! Derives the SASL mechanisms and the users' passwords.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 const BITNAMI_JAAS_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
-/// Gives listeners their mechanisms, and answers the passwords by user.
+/// Sets each listener's SASL mechanisms, and returns the passwords by user.
 pub fn take_from(
     settings: &mut Settings,
     listeners: &mut [Listener],
@@ -25,8 +25,11 @@ pub fn take_from(
         let names = listener.take_own(settings, "sasl.enabled.mechanisms").unwrap_or_else(|| of_all.clone());
         let known = |name: &str| MECHANISMS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
         listener.mechanisms = list(&names).filter_map(known).collect();
-        let lacks =
-            format!("listener {} has {names}, and there are {} here", listener.name, MECHANISMS.join(", "));
+        let lacks = format!(
+            "listener {} enables {names}, but this image supports only {}",
+            listener.name,
+            MECHANISMS.join(", ")
+        );
         if listener.mechanisms.is_empty() {
             return Err(format!("sasl.enabled.mechanisms: {lacks}"));
         }
@@ -37,10 +40,12 @@ pub fn take_from(
     let mut users = BTreeMap::new();
     for (name, password) in all {
         if name.is_empty() || password.is_empty() || name.contains(['=', '\n']) || password.contains('\n') {
-            return Err(format!("user {name:?} needs a name without =, and a password of one line"));
+            return Err(format!(
+                "invalid user {name:?}: the name and password must be non-empty single lines, and the name must not contain ="
+            ));
         }
         if *users.entry(name.clone()).or_insert_with(|| password.clone()) != password {
-            notes.push(format!("user {name} is given two passwords: the first counts, at all listeners"));
+            notes.push(format!("user {name} has two different passwords; using the first on all listeners"));
         }
     }
     Ok(users)
@@ -54,11 +59,13 @@ fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<
     if named.is_some() {
         settings.take("opts");
     }
-    // Bitnami's image copies a mounted file to its other place, and else writes one with the users of its variables.
+    // Bitnami's image copies a mounted JAAS file to the second path, or else generates the file from its
+    // variables.
     match named.filter(|file| !(settings.for_bitnami && BITNAMI_JAAS_FILES.contains(file))) {
         Some(file) => match around.text(file) {
             Ok(text) => texts.push((file, text)),
-            // Kafka would not look for it, and Confluent's image asks for the option all the same.
+            // Confluent's image requires the option even if `sasl.jaas.config` is set, in which case Kafka
+            // never opens the file.
             Err(_) if !texts.is_empty() => {}
             Err(error) => return Err(error),
         },
@@ -75,7 +82,8 @@ fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<
     Ok(users)
 }
 
-/// `is_alone`: no other users are named, so that Bitnami's own one is there, as in its image.
+/// Returns the users from Bitnami's variables. If `is_alone` is set, no other users are configured and
+/// Bitnami's default user applies, as in its image.
 fn bitnami_users(
     settings: &mut Settings,
     around: &Surroundings<'_>,
@@ -94,7 +102,7 @@ fn bitnami_users(
         (parts(said("client.users")?, "user"), parts(said("client.passwords")?, "bitnami"));
     if names.len() != passwords.len() {
         return Err(format!(
-            "KAFKA_CLIENT_USERS has {} names, and KAFKA_CLIENT_PASSWORDS {} passwords",
+            "KAFKA_CLIENT_USERS has {} names, but KAFKA_CLIENT_PASSWORDS has {} passwords",
             names.len(),
             passwords.len()
         ));

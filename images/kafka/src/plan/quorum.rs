@@ -1,54 +1,57 @@
-//! What a container is among others, by its roles, the voters of its quorum and its ZooKeeper.
+//! Derives a container's role in a cluster from `process.roles`, the quorum voters and `zookeeper.connect`.
 //!
-//! Brokers without Kubernetes share a process. So one container of a cluster, the host, runs the brokers of all; the others,
-//! its guests, lead their clients there.
+//! In standalone mode, all brokers of a cluster share one process. One container, the *host*, therefore runs
+//! all brokers. The other containers, the *guests*, proxy their client connections to it.
 
 use std::time::Duration;
 
 use super::listeners::Address;
 use crate::settings::{Settings, list};
 
-/// Kafka's default of `zookeeper.connection.timeout.ms`.
+/// Kafka's default for `zookeeper.connection.timeout.ms`.
 const ZOOKEEPER_PATIENCE: Duration = Duration::from_secs(18);
-/// The same for a broker that looks like the only one: its ZooKeeper, for one, may have been taken out of the file.
+/// Shorter timeout for a broker that appears to be the only one. Its ZooKeeper may have been removed from the
+/// Compose file, for example.
 const SINGLE_BROKERS_PATIENCE: Duration = Duration::from_secs(3);
-/// Settings by which a file says how many brokers it has at least.
+/// Config keys that imply a minimum number of brokers.
 const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "default.replication.factor"];
 
-/// Where the containers of a cluster learn which of them is the host.
+/// The rendezvous point, where the containers of a cluster find out which of them is the host.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MeetingPoint {
-    /// Of the first controller, or the first server of ZooKeeper.
+    /// The address of the first controller or the first ZooKeeper server.
     pub address: Address,
-    /// With ZooKeeper: the path behind its servers, which may be empty.
+    /// The ZooKeeper chroot path, which may be empty. `None` if the rendezvous point is a controller.
     pub chroot: Option<String>,
-    /// After so long without it a broker that may be the only one serves alone. Others wait, lest each be a cluster.
+    /// How long a broker that may be the only one waits for the rendezvous point before it starts alone.
+    /// Other brokers (`None`) wait indefinitely, so that they do not form separate clusters.
     pub patience: Option<Duration>,
 }
 
-/// What a container is.
+/// A container's role.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
-    /// The host: it names no other container, or is the first voter, at whose controller's port the others meet.
+    /// The host. It either refers to no other container, or is the first voter, whose controller port is the
+    /// rendezvous point.
     Host,
-    /// The host or a guest, as that place says.
+    /// The host or a guest, as decided at the rendezvous point.
     Member(MeetingPoint),
     /// A controller without a broker.
     Controller,
 }
 
-/// A container among the others.
+/// A container's position in its cluster.
 pub struct Quorum {
-    /// What it is.
+    /// The container's role.
     pub role: Role,
-    /// The name by which the others know it, where it is a voter.
+    /// The container's host name in the voter list, if it is a voter.
     pub own_name: Option<String>,
-    /// How many brokers the settings speak of.
+    /// Number of brokers that the configuration implies.
     pub expected_brokers: usize,
 }
 
 impl Quorum {
-    /// Takes it out of the settings of the node with that id, where it has one.
+    /// Consumes the quorum config of a node. `given_id` is its configured ID, if any.
     pub fn take_from(settings: &mut Settings, given_id: Option<i32>) -> Result<Quorum, String> {
         let id = given_id.unwrap_or(1);
         let roles = settings.take("process.roles").unwrap_or_default();
@@ -61,7 +64,7 @@ impl Quorum {
         let controllers = voters.len().max(list(&servers).count());
         let first = voters.first().map(|(_, address)| address.clone());
         let first = first.or_else(|| list(&servers).min().and_then(Address::parse));
-        // A node that is its quorum's one server may have a name there that it does not know itself by.
+        // The only server of a quorum may be listed under a name that it does not recognize as its own.
         let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKERS_PATIENCE);
         let at_first = |address| Role::Member(MeetingPoint { address, chroot: None, patience });
         let is_first = voters.first().is_some_and(|(first, _)| *first == id);
@@ -82,7 +85,8 @@ impl Quorum {
     }
 }
 
-/// `a:2181,b:2181/kafka`. Every container takes the same server, in whatever order they are written.
+/// Parses `zookeeper.connect`, such as `a:2181,b:2181/kafka`. Every container picks the same server,
+/// regardless of their order.
 fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<MeetingPoint>, String> {
     let Some(text) = settings.take("zookeeper.connect") else { return Ok(None) };
     let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
@@ -94,7 +98,7 @@ fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<MeetingP
     let given = settings.take("zookeeper.connection.timeout.ms").and_then(|text| text.parse().ok());
     let [of_offsets, _] = REPLICATION_FACTORS;
     let patience = match id {
-        // Testcontainers starts it in the broker's container.
+        // Testcontainers starts ZooKeeper in the broker's container.
         Some(1) if address.is_loopback() => Some(Duration::ZERO),
         Some(1) if settings.get(of_offsets) == Some("1") => Some(SINGLE_BROKERS_PATIENCE),
         Some(1) | None => Some(given.map_or(ZOOKEEPER_PATIENCE, Duration::from_millis)),
@@ -104,7 +108,7 @@ fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<MeetingP
     Ok(Some(MeetingPoint { address, chroot, patience }))
 }
 
-/// `1@kafka:9093`, with Bitnami's id of a directory behind it or without.
+/// Parses a voter such as `1@kafka:9093`, optionally followed by a directory ID as in Bitnami's image.
 fn voter(text: &str) -> Result<(i32, Address), String> {
     let read = || {
         let (id, address) = text.split_once('@')?;

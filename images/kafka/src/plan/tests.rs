@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// The plan for variables, one a line, in a container with such files and volumes.
+/// Builds the plan for environment variables (one per line) in a container with these files and mounts.
 fn plan_in(variables: &str, files: &[(&str, &str)], mounts: &[&str]) -> Result<Plan, String> {
     let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
     let mut settings = Settings::default();
@@ -68,7 +68,7 @@ fn what_has_no_meaning_is_named_in_one_line_without_its_value() {
     );
     let config: Vec<_> = plan.config.iter().map(|(name, value)| format!("{name}={value}")).collect();
     assert_eq!(config, ["authorizer.class.name=", "auto.create.topics.enable=false", "num.partitions=3"]);
-    let line = "ignored, for they have no meaning here: KAFKA_NUM_IO_THREADS, KAFKA_ZOOKEEPER_PASSWORD";
+    let line = "ignoring configs that do not apply to Milena: KAFKA_NUM_IO_THREADS, KAFKA_ZOOKEEPER_PASSWORD";
     assert_eq!((plan.id, plan.notes), (7, vec![line.to_owned()]));
 }
 
@@ -164,21 +164,24 @@ fn what_cannot_work_says_what_can() {
     let both = "KAFKA_PROCESS_ROLES=broker,controller\nKAFKA_CONTROLLER_QUORUM_VOTERS";
     for (variables, words) in [
         ("KAFKA_LISTENERS=kafka:9092", "NAME://HOST:PORT"),
-        ("KAFKA_LISTENERS=OUTSIDE://:9092", "listener.security.protocol.map gives listener OUTSIDE none"),
-        ("KAFKA_LISTENERS=SSL://:9092,PLAINTEXT://:9092", "a name and a port each"),
+        (
+            "KAFKA_LISTENERS=OUTSIDE://:9092",
+            "listener.security.protocol.map must map listener OUTSIDE to one of",
+        ),
+        ("KAFKA_LISTENERS=SSL://:9092,PLAINTEXT://:9092", "different names and ports"),
         (
             "KAFKA_LISTENERS=PLAINTEXT://:9092\nKAFKA_ADVERTISED_LISTENERS=HOST://a:1",
             "HOST, which is not among",
         ),
-        ("KAFKA_LISTENERS=SASL_SSL://:9092", "GSSAPI, and there are PLAIN"),
+        ("KAFKA_LISTENERS=SASL_SSL://:9092", "GSSAPI, but this image supports only PLAIN"),
         ("KAFKA_AUTO_CREATE_TOPICS_ENABLE=flase", "KAFKA_AUTO_CREATE_TOPICS_ENABLE: Invalid value flase"),
         ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_CLIENT_USERS=a,b", "2 names"),
         (
             "KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=required",
-            "not by both",
+            "not both",
         ),
-        ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_TLS_SASL_SSL_CLIENT_AUTH=required", "not by both"),
-        ("KAFKA_LISTENERS=SSL://:9092\nKAFKA_SSL_CLIENT_AUTH=true", "'true' is none of required"),
+        ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_TLS_SASL_SSL_CLIENT_AUTH=required", "not both"),
+        ("KAFKA_LISTENERS=SSL://:9092\nKAFKA_SSL_CLIENT_AUTH=true", "'true' is not one of required"),
         (
             "KAFKA_LISTENER_NAME_A_PLAIN_SASL_SERVER_CALLBACK_HANDLER_CLASS=com.example.Ldap",
             "com.example.Ldap cannot",
@@ -226,7 +229,10 @@ fn containers_know_where_they_meet_and_how_many_to_expect() {
 #[test]
 fn what_works_otherwise_than_in_kafka_is_warned_of() {
     for (variables, words) in [
-        ("KAFKA_LISTENERS=SSL://:9092\nKAFKA_SSL_CLIENT_AUTH=requested", Some("requested is none here")),
+        (
+            "KAFKA_LISTENERS=SSL://:9092\nKAFKA_SSL_CLIENT_AUTH=requested",
+            Some("requested is treated as none"),
+        ),
         ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_CFG_SSL_CLIENT_AUTH=required", None),
         (
             "KAFKA_PRINCIPAL_BUILDER_CLASS=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",

@@ -1,34 +1,35 @@
-//! Where certificates are, and what opens them.
+//! Locates the keystore and truststore and their passwords.
 
 use super::{Surroundings, listeners::Listener};
 use crate::settings::Settings;
 
-/// Where the images of Apache and Confluent look for what `…_FILENAME` and `…_CREDENTIALS` name.
+/// Directory in which the Apache and Confluent images resolve `…_FILENAME` and `…_CREDENTIALS`.
 const SECRETS: &str = "/etc/kafka/secrets";
 const BITNAMI_CERTIFICATES: [&str; 2] = ["/bitnami/kafka/config/certs", "/opt/bitnami/kafka/config/certs"];
 
-/// Keys or certificates, in any of Kafka's formats.
+/// A keystore or truststore in any format that Kafka supports.
 pub struct Store {
-    /// Where it is from, for messages.
+    /// The store's origin, for error messages.
     pub name: String,
-    /// What is in it.
+    /// The raw content.
     pub bytes: Vec<u8>,
-    /// Opens it.
+    /// The store password.
     pub password: String,
-    /// Opens its key.
+    /// The private key password.
     pub key_password: String,
 }
 
-/// What listeners with TLS are served with.
+/// The stores for TLS listeners.
 #[derive(Default)]
 pub struct Stores {
     /// The broker's key and certificate.
     pub keys: Option<Store>,
-    /// The authorities of clients.
+    /// The CAs for client certificates.
     pub trusted: Option<Store>,
 }
 
-/// Notes at listeners whether they ask for certificates, and reads the stores: the keys are those of the first listener with TLS.
+/// Sets whether each listener requires client certificates, and reads the stores. The keystore is that of the
+/// first TLS listener.
 pub fn take_from(
     settings: &mut Settings,
     listeners: &mut [Listener],
@@ -44,7 +45,7 @@ pub fn take_from(
     for listener in listeners.iter_mut().filter(|listener| listener.has_tls()) {
         let of_bitnami = settings.take(&format!("tls.{}.client.auth", listener.name));
         let own = listener.take_own(settings, "ssl.client.auth").or(of_bitnami);
-        // As in Kafka, what is said for all listeners does not count beside SASL.
+        // As in Kafka, the global `ssl.client.auth` does not apply to SASL listeners.
         let asks = own.or_else(|| usual.clone().filter(|_| !listener.has_sasl()));
         listener.requires_certificate = requires_certificate(listener, asks.as_deref(), notes)?;
         if !listener.has_sasl() {
@@ -64,8 +65,8 @@ pub fn take_from(
         let its = finder.store("truststore", &["certificates"])?;
         if its.as_ref().map(|store| &store.bytes) != trusted.as_ref().map(|store| &store.bytes) {
             return Err(format!(
-                "listeners {} and {} have different truststores, and there is one for all here: each would let the \
-                 other's clients in. Give them the same, or keep one of them",
+                "listeners {} and {} have different truststores, but all listeners share one truststore, so each would \
+                 accept the other's clients. Use the same truststore, or keep one of the listeners",
                 one.name, other.name
             ));
         }
@@ -73,7 +74,7 @@ pub fn take_from(
     Ok(Stores { keys, trusted })
 }
 
-/// What a listener's `ssl.client.auth` comes to.
+/// Interprets a listener's `ssl.client.auth`.
 fn requires_certificate(
     listener: &Listener,
     asks: Option<&str>,
@@ -83,26 +84,26 @@ fn requires_certificate(
     match asks.unwrap_or("none").to_ascii_lowercase().as_str() {
         "none" => Ok(false),
         "required" if listener.has_sasl() => Err(format!(
-            "{setting}: clients log in by a certificate or by SASL here, not by both. Say none, or make its protocol SSL"
+            "{setting}: a listener supports client certificates or SASL, not both. Set it to none, or change the protocol to SSL"
         )),
         "required" => Ok(true),
         "requested" => {
             notes.push(format!(
-                "WARNING: {setting}: requested is none here, so no client is known by its certificate; required asks all for one"
+                "WARNING: {setting}: requested is treated as none, so client certificates are ignored; set it to required to authenticate all clients by certificate"
             ));
             Ok(false)
         }
-        other => Err(format!("{setting}: '{other}' is none of required, requested, none")),
+        other => Err(format!("{setting}: '{other}' is not one of required, requested, none")),
     }
 }
 
 struct Finder<'a> {
     settings: &'a mut Settings,
-    /// The settings before any was taken: several listeners read the same.
+    /// A copy of the config before any key was consumed, because several listeners read the same keys.
     said: Settings,
     listener: &'a Listener,
     around: &'a Surroundings<'a>,
-    /// Bitnami's one password for all.
+    /// Bitnami's single password for all stores.
     of_bitnami: String,
 }
 
@@ -121,9 +122,10 @@ impl Finder<'_> {
         said.map(Ok).or_else(|| file.map(read)).transpose()
     }
 
-    /// `in_settings`: the names of the settings that may have its PEM themselves.
+    /// Finds the keystore or truststore. `in_settings` lists the key suffixes that may hold inline PEM.
     fn store(&mut self, kind: &str, in_settings: &[&str]) -> Result<Option<Store>, String> {
-        // Its first bytes tell better: keytool writes PKCS12 into files that people call .jks.
+        // Ignore the declared type and detect it from the content, because `keytool` writes PKCS12 even to
+        // `.jks` files.
         self.take(&format!("{kind}.type"));
         let password = self.password(kind)?.unwrap_or_else(|| self.of_bitnami.clone());
         let key_password = self.password("key")?.unwrap_or_else(|| password.clone());
@@ -133,7 +135,7 @@ impl Finder<'_> {
         let found = match self.take(&format!("{kind}.location")).or(in_secrets) {
             Some(_) if !texts.is_empty() => {
                 return Err(format!(
-                    "listener {} has its {kind} in a file and in settings: keep one",
+                    "listener {} has both a {kind} file and inline PEM: keep one",
                     self.listener.name
                 ));
             }

@@ -1,4 +1,5 @@
-//! A container whose broker runs in another one, the host: it keeps that broker running, and leads its clients there.
+//! The guest role: the container's broker runs in the host container. The guest keeps that broker alive and
+//! proxies client connections to it.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -19,24 +20,24 @@ use crate::{
     state,
 };
 
-/// How often a guest shows the host that it runs.
+/// Interval between a guest's pings to the host.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Is a guest for as long as the container runs, unless it turns out to be the host.
+/// Acts as a guest for the container's lifetime. Returns `Ok` only if this container becomes the host.
 pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut Meeting) -> Done {
     let (mut claim_after, mut directory) = match &plan.past {
         Past::Guest(directory) => (None, directory.clone()),
         Past::None if !(plan.has_id && plan.id == 1) => (Some(PRECEDENCE), String::new()),
         _ => (Some(Duration::ZERO), String::new()),
     };
-    // The host's address and this broker's id, once the ports are open.
+    // The host's address and this broker's ID, set once the ports are open.
     let mut joined: Option<watch::Sender<(Address, i32)>> = None;
     while let Some(host) = meeting.find_host(claim_after).await {
         if let Past::Data(dir) = &plan.past {
             return Err(format!(
-                "{dir} has data, which would be left out: the container at {host} keeps that of all brokers on its \
-                 volume. If that one has begun empty, start it after this one, with an empty volume. Topics that Kafka \
-                 has spread over several volumes are copied from the running Kafka, by a KafkaMirror"
+                "{dir} has data that would be ignored, because the container at {host} stores the data of all brokers. \
+                 If that container started empty, start it after this one, with an empty volume. To migrate topics that \
+                 Kafka spread over several volumes, copy them from the running Kafka with a KafkaMirror"
             )
             .into());
         }
@@ -50,13 +51,15 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
             let served = answer.strip_prefix("serves\t").and_then(|words| words.split_once('\t'));
             match (served.and_then(|(id, directory)| Some((id.parse().ok()?, directory))), &joined) {
                 (None, _) if answer.is_empty() => {}
-                (None, _) => return Err(format!("the container at {host} refuses this one: {answer}").into()),
+                (None, _) => {
+                    return Err(format!("the container at {host} rejected this container: {answer}").into());
+                }
                 (Some((id, _)), Some(joined)) => drop(joined.send_replace((host, id))),
                 (Some((id, of_host)), None) => {
                     say!("milena: broker {id} runs in the container at {host}, which has its data");
                     if state::read(state::SCRAM_USERS).is_some() {
                         say!(
-                            "milena: WARNING: users that this container's start has added count only where that one has added them, too"
+                            "milena: WARNING: users added by this container's start script exist only if that container adds them too"
                         );
                     }
                     (claim_after, directory) = (None, of_host.to_owned());
@@ -66,7 +69,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
                     tell_started(plan, id);
                 }
             }
-            // Nothing comes unasked, until the host ends.
+            // The host sends nothing unsolicited, so a read completes only when the host exits.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
                 && ask(&mut stream, "ping").await.is_some()
             {}
@@ -76,12 +79,13 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
     Ok(())
 }
 
-/// At its next start this container waits for the host with that directory, instead of going on in an empty cluster.
+/// Records the host's data directory ID, so that after a restart this container waits for that host instead
+/// of starting an empty cluster.
 fn note_guest(plan: &Plan, directory: &str) {
     let Some(dir) = plan.data_dirs.first().map(Path::new) else { return };
     if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_NOTE), directory)) {
         say!(
-            "milena: WARNING: cannot write to {}: {error}. Always start this container after that one",
+            "milena: WARNING: cannot write to {}: {error}. Always start this container after the container that runs its broker",
             dir.display()
         );
     }

@@ -1,4 +1,5 @@
-//! The container that runs the broker's process, with the brokers of its guests in it. A new guest starts that process again.
+//! The host role: runs the broker process, which also contains the guests' brokers. The process restarts when
+//! a new guest joins.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,18 +33,19 @@ use crate::{
     },
 };
 
-/// For so long the host waits for the containers that it expects, lest a topic is asked for that they are needed for.
+/// Maximum wait for the expected guests before the first start, so that early topic creations find enough
+/// brokers.
 const GATHERING: Duration = Duration::from_secs(5);
 
-/// How the broker's process is.
+/// The state of the broker process.
 enum Phase {
-    /// Not started yet.
+    /// Waiting for guests until this deadline.
     Gathering(Instant),
     Starting,
     Serving,
-    /// It has been asked to stop, and starts again.
+    /// Stopping in order to start again.
     Restarting,
-    /// It has been asked to stop, and the container ends so.
+    /// Stopping, after which the container exits with this result.
     Ending(Done),
 }
 
@@ -56,15 +58,16 @@ struct Host<'a> {
     guests: Guests,
     broker: Option<Broker>,
     phase: Phase,
-    /// The guests that the process was started with, and those of them whose brokers run.
+    /// The guests that the process was started with. `running` is the subset whose brokers are running.
     started: Known,
     running: BTreeSet<i32>,
     has_served: bool,
-    /// Orders that are answered when the process serves again.
+    /// Control requests to complete when the process is ready again.
     waiting: Vec<Order>,
 }
 
-/// Runs the brokers until the container ends. `own_ip`: its address among the others, where that is known.
+/// Runs the brokers until the container stops. `own_ip` is the address at which other containers reach it, if
+/// known.
 pub async fn serve(
     plan: &Plan,
     (peers, own_ip): (Arc<PeerPort>, Option<IpAddr>),
@@ -103,7 +106,7 @@ pub async fn serve(
     }
 }
 
-/// The broker's process keeps their logs in folders of these names.
+/// Returns the IDs of the guests with data, which the broker process stores in `broker.ID` directories.
 fn guests_with_data(plan: &Plan) -> Vec<i32> {
     let entries = plan.data_dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     entries
@@ -166,7 +169,7 @@ impl Host<'_> {
         }
     }
 
-    /// Has those brokers run whose containers do.
+    /// Starts and stops brokers so that exactly those of the connected containers run.
     async fn adjust_brokers(&mut self) -> Done {
         match self.phase {
             Phase::Gathering(end)
@@ -199,7 +202,7 @@ impl Host<'_> {
         self.running = self.started.keys().copied().collect();
         if !self.started.is_empty() {
             self.launch.own_host = self.plan.own_host(self.own_ip);
-            // The process gives its brokers ports in a row, for each listener.
+            // For each listener, the process assigns consecutive ports to its brokers.
             let brokers = u16::try_from(self.started.len() + 1).unwrap_or(u16::MAX);
             let listeners = u16::try_from(self.launch.listeners.len()).unwrap_or(u16::MAX);
             let mut port = free_ports(brokers.saturating_mul(listeners))?;
@@ -208,7 +211,8 @@ impl Host<'_> {
                 port = port.saturating_add(brokers);
             }
         }
-        // A broker whose container is away is stopped before any client is let in.
+        // The broker of a disconnected guest gets placeholder addresses. It is stopped before any client is
+        // admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
         let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
@@ -218,12 +222,13 @@ impl Host<'_> {
         Ok(())
     }
 
-    /// With the first guest the brokers move to the loopback, and this program leads clients there from the container's ports.
+    /// Binds the container's listener ports and proxies them to the brokers, which move to loopback ports
+    /// when the first guest joins.
     async fn take_over_ports(&self) -> Done {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {
             say!(
-                "milena: WARNING: every client comes from 127.0.0.1 now, so ACLs that name a host do not hold"
+                "milena: WARNING: all clients now appear to connect from 127.0.0.1, so host-based ACLs do not work"
             );
         }
         for own in &self.plan.listeners {
@@ -254,7 +259,7 @@ impl Host<'_> {
             tell_started(self.plan, self.plan.id);
         }
         for order in self.waiting.drain(..) {
-            // Testcontainers for Rust waits for this line after it has changed the addresses.
+            // Testcontainers for Rust waits for this line after it changes the advertised listeners.
             tell_as_kafka(self.plan.id, "Checking need to trigger auto leader balancing");
             order.answer(Ok(String::new()));
         }
@@ -265,7 +270,7 @@ impl Host<'_> {
         command
             .args([verb, &id.to_string(), "--data-dir", &self.plan.data_dirs.join(",")])
             .stdin(Stdio::null());
-        // It says itself what has come of it.
+        // The command prints its own result.
         let _ = tokio::task::spawn_blocking(move || command.status()).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The process of the broker: what it is started with, and as which user.
+//! Starts the broker process with the right configuration and user.
 
 use std::{
     collections::BTreeMap,
@@ -28,37 +28,38 @@ use crate::{
     state,
 };
 
-/// The user of the images of Apache and Confluent.
+/// The UID used by the Apache and Confluent images.
 const USUAL_USER: u32 = 1000;
-/// The last line of the broker's greeting, which it prints once all its ports take clients.
+/// The last line of the broker's startup banner, printed once all ports accept connections.
 const END_OF_GREETING: &str = "Stop with Ctrl-C";
-/// Lines of the greeting that are for a laptop.
+/// Prefixes of banner lines that are meant for interactive use and are hidden in a container.
 const LAPTOP_HINTS: [&str; 5] = ["Try ", "or ", "and ", "Watch ", "Listener "];
-/// The page and the schema registry leave their usual ports to others unless these are set: a container may share its network.
-/// Each with the line of the greeting that tells of it.
+/// Variables for the web console and schema registry addresses, each with the prefix of its banner line.
+/// Unless they are set, the default ports stay free, because a container may share its network namespace.
 const OTHER_PORTS: [(&str, &str); 2] =
     [("MILENA_HTTP_LISTEN", "See how"), ("MILENA_SCHEMAS_LISTEN", "Schema registry")];
 
-/// What the broker is started with.
+/// The launch configuration of the broker process.
 pub struct Launch {
-    /// With the addresses at which the process listens.
+    /// The listeners, with the addresses that the process binds.
     pub listeners: Vec<Listener>,
-    /// The further brokers in the process, by id.
+    /// The additional brokers in the process, by ID.
     pub guests: BTreeMap<i32, Guest>,
-    /// What clients are told where a listener advertises no host; empty for the address that they have reached.
+    /// The advertised host for listeners that specify none. If empty, clients get the address that they
+    /// connected to.
     pub own_host: String,
-    /// The port at which it answers tools that ask ZooKeeper.
+    /// The port of the ZooKeeper protocol listener, if enabled.
     pub zookeeper: Option<u16>,
     id: i32,
     rack: String,
     config: BTreeMap<String, String>,
     users: Vec<String>,
-    /// User and group, where they are others than this program's.
+    /// The UID and GID to run as, if they differ from this process's.
     owner: Option<(u32, u32)>,
 }
 
 impl Launch {
-    /// Makes the data directories, and writes certificates as PEM.
+    /// Creates the data directories and writes the TLS stores as PEM files.
     pub fn prepare(plan: &Plan) -> Done<Launch> {
         let (mut config, owner) = (plan.config.clone(), take_data_dirs(&plan.data_dirs)?);
         config.insert("log.dirs".to_owned(), plan.data_dirs.join(","));
@@ -85,11 +86,11 @@ impl Launch {
         })
     }
 
-    /// Tells clients other addresses from the next start on.
+    /// Changes the advertised addresses, effective at the next start.
     pub fn advertise(&mut self, told: &[(String, Address)]) -> Result<(), String> {
         for (name, address) in told {
             let listener = self.listeners.iter_mut().find(|listener| listener.name == *name);
-            listener.ok_or_else(|| format!("there is no listener {name}"))?.advertised = address.clone();
+            listener.ok_or_else(|| format!("unknown listener {name}"))?.advertised = address.clone();
         }
         Ok(())
     }
@@ -127,7 +128,7 @@ impl Launch {
             all.extend(own.into_iter().flatten().map(|setting| format!("listener.name.{name}.{setting}")));
         }
         if !self.guests.is_empty() {
-            // Kafka's defaults, where a cluster of three has its own.
+            // Use Kafka's defaults, because Milena has different defaults for three or more brokers.
             all.extend(["default.replication.factor=1", "min.insync.replicas=1"].map(str::to_owned));
         }
         all.extend(self.config.iter().map(|(name, value)| format!("{name}={value}")));
@@ -135,7 +136,8 @@ impl Launch {
     }
 }
 
-/// Where to listen for an address of `listeners`. A name is the container's own, and may not be known yet: all addresses serve it.
+/// Returns the bind address for an entry of `listeners`. Any host other than loopback binds all interfaces,
+/// because it names this container and may not resolve yet.
 pub fn socket_address(address: &Address) -> SocketAddr {
     let ip: IpAddr = match address.is_loopback() {
         true => address.host.parse().unwrap_or(Ipv4Addr::LOCALHOST.into()),
@@ -145,21 +147,22 @@ pub fn socket_address(address: &Address) -> SocketAddr {
     (ip, address.port).into()
 }
 
-/// The first of so many ports in a row that nobody has, below those that the system gives to connections.
+/// Finds `count` consecutive free ports below the ephemeral range, and returns the first.
 pub fn free_ports(count: u16) -> Done<u16> {
     let is_free = |first: &u16| {
         (*first..first.saturating_add(count))
             .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
     };
     let found = (0..100).map(|_| rand::random_range(3000..8000)).find(is_free);
-    Ok(found.ok_or_else(|| format!("there are no {count} free ports in a row"))?)
+    Ok(found.ok_or_else(|| format!("cannot find {count} consecutive free ports"))?)
 }
 
-/// Makes the directories. A container that runs as root runs the broker as the user whose data is there: the images differ in it.
+/// Creates the data directories. When running as root, returns their owner for the broker to run as, because
+/// the Kafka images use different UIDs.
 fn take_data_dirs(dirs: &[String]) -> Done<Option<(u32, u32)>> {
     for dir in dirs {
         fs::create_dir_all(dir)
-            .map_err(|error| format!("the data directory {dir} cannot be made: {error}"))?;
+            .map_err(|error| format!("cannot create the data directory {dir}: {error}"))?;
     }
     let Some(first) = dirs.first().map(Path::new).filter(|_| geteuid().is_root()) else { return Ok(None) };
     if let Ok(data) = fs::metadata(first.join("meta.properties")) {
@@ -167,17 +170,17 @@ fn take_data_dirs(dirs: &[String]) -> Done<Option<(u32, u32)>> {
     }
     let known = fs::metadata(first).ok().filter(|dir| dir.uid() != 0);
     let (user, group) = known.map_or((USUAL_USER, USUAL_USER), |dir| (dir.uid(), dir.gid()));
-    // Some file systems have no owners, and some containers no other users.
+    // This can fail: some file systems have no ownership, and some containers have only one UID.
     let is_given = dirs.iter().all(|dir| chown(dir, Some(user), Some(group)).is_ok());
     Ok(is_given.then_some((user, group)))
 }
 
-/// The program of that name beside this one.
+/// Returns the path of a program in the same directory as this executable.
 pub fn program(name: &str) -> PathBuf {
     env::current_exe().map_or_else(|_| name.into(), |own| own.with_file_name(name))
 }
 
-/// Starts one of this program's scripts, and leaves it running.
+/// Starts one of this program's scripts in the background.
 pub fn in_background(script: &str, words: &[String]) -> Done {
     let mut command = Command::new(program("milena-kafka"));
     let started =
@@ -185,14 +188,15 @@ pub fn in_background(script: &str, words: &[String]) -> Done {
     Ok(started.map(drop).map_err(|error| format!("{script} cannot be started: {error}"))?)
 }
 
-/// The broker's process.
+/// The broker process.
 pub struct Broker(Child);
 
 impl Broker {
-    /// Starts it; `events` hears when it serves, and when it has ended.
+    /// Starts the process. `events` is notified when it is ready and when it exits.
     pub fn start(launch: &Launch, events: mpsc::UnboundedSender<Event>) -> Done<Broker> {
         let mut command = Command::new(program("milena-broker"));
-        // Not on the command line, where everybody sees passwords. What the user says in Milena's own words goes first.
+        // Use environment variables, because passwords on the command line are visible to everyone. The
+        // user's own `MILENA_*` values take precedence.
         let formatted = state::read(state::SCRAM_USERS).unwrap_or_default();
         for (variable, ours) in [
             ("MILENA_CONFIG", launch.settings()),
@@ -238,18 +242,19 @@ impl Broker {
         Ok(Broker(child))
     }
 
-    /// Asks it to stop in order.
+    /// Requests a graceful shutdown.
     pub fn stop(&self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
     }
 
-    /// How it has ended.
+    /// Waits for the process to exit and returns its result.
     pub fn wait(&mut self) -> Done {
         match self.0.wait().map_err(|error| error.to_string())? {
-            // Before it has begun to wait for signals, it has nothing to finish.
+            // Death by SIGTERM is clean: the process had not installed its handlers yet, so it had nothing to
+            // flush.
             status if status.success() || status.signal() == Some(Signal::TERM.as_raw()) => Ok(()),
-            status => Err(format!("the broker has ended with {status}").into()),
+            status => Err(format!("the broker exited with {status}").into()),
         }
     }
 }

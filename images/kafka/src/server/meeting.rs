@@ -1,5 +1,5 @@
-//! How a container learns whether it is the host. The meeting point keeps an address; where no host answers there, a container
-//! that may be the host writes its own down.
+//! Elects the host container. The rendezvous point stores the host's address. If no host responds at that
+//! address, an eligible container replaces it with its own by compare-and-swap.
 
 use std::{
     net::IpAddr,
@@ -19,53 +19,57 @@ use crate::{
     plan::{listeners::Address, quorum::MeetingPoint},
 };
 
-/// A container tells what it waits for after so long. A controller that has not answered by then is Kafka's own.
+/// Delay before a container logs what it is waiting for. A controller that has not responded by then is
+/// assumed to be a real Kafka controller.
 const QUIET_WAIT: Duration = Duration::from_secs(3);
-/// A ZooKeeper that has not answered by then is not electing its leader, but asks for a login.
+/// A ZooKeeper that has not responded within this time is assumed to require authentication rather than to be
+/// electing a leader.
 const MUTE_ZOOKEEPER_PATIENCE: Duration = Duration::from_secs(60);
-/// How often the host makes sure that the meeting point, which may have been made anew, still names it.
+/// Interval at which the host checks that the rendezvous point, which may have been re-created, still has its
+/// address.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// The same at a controller of Kafka's, which writes a warning each time.
+/// Longer check interval for a real Kafka controller, which logs a warning on every check.
 const MUTE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A container without data leaves the host's place for so long to one that has it, or is broker 1.
+/// How long a container without data waits before claiming the host role, which gives priority to a container
+/// with data and to broker 1.
 pub const PRECEDENCE: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
-/// A connection to the meeting point.
+/// A connection to the rendezvous point.
 enum Connection {
-    /// With the path of the node that has the address.
+    /// A session, and the path of the node that stores the host's address.
     ZooKeeper(Session, String),
     Container(Lines),
 }
 
-/// What a look at the meeting point shows.
+/// The result of reading the host record at the rendezvous point.
 enum Finding {
-    /// Nothing listens there.
+    /// Nothing listens at the rendezvous point.
     Absent,
-    /// Something does, and does not answer.
+    /// The rendezvous point accepts connections but does not respond.
     Mute,
-    /// No host answers at the address of that version.
+    /// No host responds at the recorded address. Holds the record's version.
     Vacant(i32),
     Mine,
     Host(Address),
 }
 
-/// One container's dealings with its meeting point.
+/// One container's state in the host election.
 pub struct Meeting {
     point: MeetingPoint,
     peers: Arc<PeerPort>,
     connection: Option<Connection>,
-    /// The address from which this container has reached it.
+    /// The local address of this container's connection to the rendezvous point.
     pub own_ip: Option<IpAddr>,
 }
 
 impl Meeting {
-    /// Not connected yet.
+    /// Creates the state without connecting.
     pub fn new(point: MeetingPoint, peers: Arc<PeerPort>) -> Meeting {
         Meeting { point, peers, connection: None, own_ip: None }
     }
 
-    /// The host's address; none where this container is the host. It claims that once the place has been vacant for
-    /// `claim_after`, and without that it waits for another.
+    /// Returns the host's address, or `None` if this container becomes the host. The container claims the
+    /// role once it has been vacant for `claim_after`, and never if that is `None`.
     pub async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
         let (begun, mut vacant_since, mut mute_since, mut has_told) = (Instant::now(), None, None, false);
         loop {
@@ -81,7 +85,8 @@ impl Meeting {
             match (finding, claim_after) {
                 (Finding::Host(address), _) => return Some(address),
                 (Finding::Vacant(version), Some(pause)) if lasts(vacant_since, pause) => {
-                    // Before the claim: a container that reads the address asks there at once.
+                    // Set this before the claim, because other containers probe the address as soon as they
+                    // read it.
                     self.peers.is_host.store(true, Ordering::Relaxed);
                     if self.claim(version).await == Some(true) {
                         return None;
@@ -91,7 +96,7 @@ impl Meeting {
                 (Finding::Absent | Finding::Mute, Some(_)) if is_given_up => {
                     if !place.is_loopback() {
                         say!(
-                            "milena: {place} does not answer, where brokers find each other: this one serves alone"
+                            "milena: no response from {place}, which is used for broker discovery; starting as a single broker"
                         );
                     }
                     self.peers.is_host.store(true, Ordering::Relaxed);
@@ -101,10 +106,10 @@ impl Meeting {
                     has_told = true;
                     match finding {
                         Finding::Vacant(_) => say!(
-                            "milena: waiting for the container that has this broker's data. If that is gone for good, \
-                             begin with an empty volume"
+                            "milena: waiting for the container that has this broker's data. If it was removed permanently, \
+                             start this container with an empty volume"
                         ),
-                        _ => say!("milena: waiting for {place}, where brokers find each other"),
+                        _ => say!("milena: waiting for {place}, which is used for broker discovery"),
                     }
                 }
                 _ => {}
@@ -113,7 +118,8 @@ impl Meeting {
         }
     }
 
-    /// Keeps this container's address written down. Ends where another container is the host, too.
+    /// Keeps this container's address in the host record. Returns only if another container is also acting as
+    /// the host.
     pub async fn stay_host(mut self) -> Failure {
         let mut replaced = 0;
         loop {
@@ -121,18 +127,19 @@ impl Meeting {
             match self.read_record().await {
                 Finding::Host(other) => {
                     return format!(
-                        "{place} names the container at {other} for this cluster's data, and this one has data, too. \
-                         Give the one whose data is not needed an empty volume"
+                        "according to {place}, the container at {other} has this cluster's data, but this container has data too. \
+                         Give an empty volume to the container whose data is not needed"
                     )
                     .into();
                 }
-                // Where the record was lost or stale once, that is all.
+                // A single lost or stale record is harmless. Repeated replacements mean that another host
+                // competes for it.
                 Finding::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
                     replaced += 1_u64;
                     if replaced == 3 {
                         say!(
-                            "milena: WARNING: a container that cannot be reached from here meets at {place}, too, and is \
-                             a cluster of its own. The containers of a cluster need a network together"
+                            "milena: WARNING: an unreachable container also uses {place} for broker discovery and has formed a \
+                             separate cluster. All containers of a cluster must share a network"
                         );
                     }
                 }
@@ -167,7 +174,8 @@ impl Meeting {
         }
     }
 
-    /// Connects anew, and reads the record. In the place of a ZooKeeper there may be a container of this image.
+    /// Reconnects and reads the record. Falls back to the line protocol, because the configured ZooKeeper may
+    /// be a container of this image.
     async fn connect(&mut self) -> Result<(i32, String), Finding> {
         self.connection = None;
         for chroot in self.point.chroot.iter().map(Some).chain([None]) {
@@ -176,7 +184,7 @@ impl Meeting {
             let mut connection = match chroot {
                 Some(chroot) => {
                     let Some(session) = Session::begin(stream).await else { continue };
-                    // Beside the chroot, which need not exist.
+                    // Store the record outside the chroot, which may not exist.
                     Connection::ZooKeeper(session, format!("/milena-host{}", chroot.replace('/', "-")))
                 }
                 None => Connection::Container(stream),
@@ -188,9 +196,11 @@ impl Meeting {
         Err(Finding::Mute)
     }
 
-    /// Whether this container's address has replaced that version; none where the meeting point does not say.
+    /// Writes this container's address if the record still has `version`. Returns whether it did, or `None`
+    /// if there is no response.
     async fn claim(&mut self, version: i32) -> Option<bool> {
-        // Others reach a container that shares the meeting point's loopback where they reach that.
+        // If this container shares the rendezvous point's loopback interface, leave the host empty: others
+        // then use the rendezvous point's host.
         let host = self.own_ip.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string()).unwrap_or_default();
         let address = Address { host, port: self.peers.port }.to_string();
         let claimed = match self.connection.as_mut()? {

@@ -1,4 +1,5 @@
-//! What Kafka's scripts ask of the program that runs the broker in their container: a line over a socket, and a line back.
+//! The control socket, through which Kafka's scripts talk to the container's main process. Requests and
+//! responses are single lines.
 
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -10,31 +11,32 @@ use super::Event;
 use crate::{Done, state};
 
 const SOCKET: &str = "orders";
-/// No line between these programs is longer, in bytes.
+/// Maximum line length in bytes.
 const LONGEST_LINE: u64 = 16 << 10;
 
-/// A line that waits for its answer.
+/// A control request that awaits its response.
 pub struct Order {
-    /// `stop`, `address`, `zookeeper`, or `advertise` and listeners.
+    /// The request line: `stop`, `address`, `zookeeper`, or `advertise LISTENERS`.
     pub text: String,
     answer: oneshot::Sender<Result<String, String>>,
 }
 
 impl Order {
-    /// Tells the script that has asked, if it still waits.
+    /// Sends the response if the requester is still waiting.
     pub fn answer(self, answer: Result<String, String>) {
         let _ = self.answer.send(answer);
     }
 }
 
-/// The next line, without its end; empty where there is none.
+/// Reads a line without its terminator. Returns an empty string if there is no complete line.
 pub async fn read_line(stream: &mut BufReader<impl AsyncRead + Unpin>) -> String {
     let mut line = String::new();
     let _ = stream.take(LONGEST_LINE).read_line(&mut line).await;
     line.strip_suffix('\n').unwrap_or_default().to_owned()
 }
 
-/// Takes orders from now on. In a container that cannot write to `/tmp` all else works.
+/// Starts accepting control requests. Failure is ignored, so that everything else works if `/tmp` is
+/// read-only.
 pub fn listen(events: mpsc::UnboundedSender<Event>) {
     let Some(listener) = state::new_path(SOCKET).ok().and_then(|path| UnixListener::bind(path).ok()) else {
         return;
@@ -53,12 +55,12 @@ pub fn listen(events: mpsc::UnboundedSender<Event>) {
     });
 }
 
-/// Whether the program that takes orders has started.
+/// Returns whether the main process is accepting control requests.
 pub async fn are_taken() -> bool {
     UnixStream::connect(state::path(SOCKET)).await.is_ok()
 }
 
-/// Gives an order, and waits until it is carried out.
+/// Sends a control request and waits until it completes.
 pub async fn send(order: &str) -> Done<String> {
     let absent = |_| "no broker runs in this container";
     let mut stream = BufReader::new(UnixStream::connect(state::path(SOCKET)).await.map_err(absent)?);
@@ -66,6 +68,6 @@ pub async fn send(order: &str) -> Done<String> {
     match read_line(&mut stream).await.split_at_checked(1) {
         Some(("+", answer)) => Ok(answer.to_owned()),
         Some((_, why)) => Err(why.into()),
-        None => Err("the broker of this container has ended".into()),
+        None => Err("this container's broker has exited".into()),
     }
 }

@@ -1,14 +1,14 @@
-//! The port at which the containers of a cluster speak with each other: that of Kafka's controller, else any free one. They
-//! speak in lines, whose words tabs divide:
+//! The peer port, over which the containers of a cluster communicate. It is Kafka's controller port if one is
+//! configured, and any free port otherwise. Messages are lines of tab-separated fields:
 //!
-//! | line | to | answer |
+//! | request | sent to | response |
 //! |---|---|---|
-//! | `host` | the meeting point | a version, and the host's address where one is written down, or `here` |
-//! | `claim VERSION ADDRESS` | the meeting point | `yes` where that was the version, and the address is written down now; `no` |
-//! | `hello` | any | `hosts` and a number by which a host knows itself; `waits` |
-//! | `join ID DIRECTORY ADVERTISED RACK` | the host | `serves ID DIRECTORY`, with the id of the host's data directory, once that broker does; or why not |
-//! | `ping`, behind `join` | the host | `pong`. The broker runs for as long as these come |
-//! | `client ID LISTENER` | the host | none: a client's bytes follow |
+//! | `host` | the rendezvous point | the record's version, and the host's address if one is recorded, or `here` |
+//! | `claim VERSION ADDRESS` | the rendezvous point | `yes` if the version matched and the address is now recorded, otherwise `no` |
+//! | `hello` | any container | `hosts` and a random number by which a host recognizes itself, or `waits` |
+//! | `join ID DIRECTORY ADVERTISED RACK` | the host | `serves ID DIRECTORY` with the host's data directory ID once the broker is ready, or an error message |
+//! | `ping`, after `join` | the host | `pong`. The broker runs as long as pings arrive |
+//! | `client ID LISTENER` | the host | none; the rest of the connection is a proxied client |
 
 use std::{
     collections::BTreeMap,
@@ -34,18 +34,20 @@ use crate::{
     plan::{Plan, guests::Guest, listeners::Address, quorum::Role},
 };
 
-/// The ports on the host's loopback of the brokers that run, by id and listener; none while their process starts.
+/// Loopback ports of the running brokers, by broker ID and listener name. `None` while the broker process
+/// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// The record of a meeting point that is the host itself, whatever others claim.
+/// The record value of a rendezvous point that is itself the host. Claims cannot replace it.
 pub const HERE: &str = "here";
 
-/// The host's address as a meeting point keeps it. It is replaced by compare-and-swap, so one of two containers wins.
+/// The version and host address stored at a rendezvous point. Updates use compare-and-swap, so only one of
+/// two competing containers wins.
 #[derive(Default)]
 pub struct HostRecord(Mutex<(i32, String)>);
 
 impl HostRecord {
-    /// The answer to `host` or `claim`; none for another line.
+    /// Handles a `host` or `claim` request. Returns `None` for other requests.
     pub fn answer(&self, words: &[&str]) -> Option<String> {
         let mut record = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match words {
@@ -60,15 +62,16 @@ impl HostRecord {
     }
 }
 
-/// This container, as the others reach it.
+/// The server for this container's peer port.
 pub struct PeerPort {
-    /// Zero where no other container can know of this one.
+    /// The bound port, or 0 if no other container can know about this one.
     pub port: u16,
-    /// Where the host's brokers are.
+    /// The ports of the host's brokers.
     pub routes: watch::Sender<Routes>,
-    /// Whether this container is the host, or is about to claim that.
+    /// Whether this container is the host or is about to claim the role.
     pub is_host: AtomicBool,
-    /// Its answer to `hello` as the host. Its address does not tell it from others: it may have several.
+    /// The response to `hello` as the host. It identifies the container, which an address cannot because a
+    /// container may have several.
     pub greeting: String,
     record: HostRecord,
     data_dirs: Vec<String>,
@@ -76,7 +79,7 @@ pub struct PeerPort {
 }
 
 impl PeerPort {
-    /// Listens there.
+    /// Starts listening at `address`, if there is one.
     pub async fn open(
         address: Option<&Address>,
         plan: &Plan,
@@ -115,8 +118,8 @@ impl PeerPort {
                     return self.lead_to_broker(stream, id.parse().ok()?, listener).await;
                 }
                 ["join", _, directory, ..] if !self.has_directory(directory) => {
-                    "that one does not have the data that this broker had. Stop it, and start the container that has; \
-                     or give this one an empty volume, to go on without that data"
+                    "it does not have this broker's previous data. Stop it and start the container that has the data, \
+                     or give this container an empty volume to continue without the data"
                         .to_owned()
                 }
                 ["join", id, _, advertised, rack] => {
@@ -136,7 +139,8 @@ impl PeerPort {
         }
     }
 
-    /// They tell this container's data from any other, as a cluster's id does not: that is written in the compose file.
+    /// Returns the IDs of the data directories. They identify this container's data, unlike the cluster ID,
+    /// which is fixed in the Compose file.
     fn directory_ids(&self) -> impl Iterator<Item = String> {
         self.data_dirs.iter().filter_map(|dir| {
             let text = fs::read_to_string(format!("{dir}/meta.properties")).ok()?;
@@ -148,14 +152,16 @@ impl PeerPort {
         id.is_empty() || self.directory_ids().any(|own| own == id)
     }
 
-    /// Connects a client with a broker of this container; while their process starts, the client waits.
+    /// Proxies a client connection to a broker in this container. The client waits while the broker process
+    /// starts.
     pub async fn lead_to_broker(&self, client: Lines, id: i32, listener: &str) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let port = *routes.wait_for(Option::is_some).await.ok()?.as_ref()?.get(&id)?.get(listener)?;
         relay(client, connect(&on_loopback(port)).await?).await
     }
 
-    /// A container that is stopped takes its broker with it, so that leadership moves as it would in Kafka.
+    /// Keeps a guest's broker running while the guest sends pings. Stopping the container stops the broker,
+    /// so leadership moves as in Kafka.
     async fn keep_guest(&self, mut stream: Lines, id: i32) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let runs = |routes: &Routes| routes.as_ref().is_some_and(|routes| routes.contains_key(&id));
@@ -165,7 +171,7 @@ impl PeerPort {
         };
         let directory = self.directory_ids().next().unwrap_or_default();
         if serves && write_line(&mut stream, &format!("serves\t{id}\t{directory}")).await.is_some() {
-            // One that is paused, or cut off, falls silent.
+            // The timeout detects a container that is paused or disconnected from the network.
             while timeout(ANSWER_TIMEOUT, read_line(&mut stream)).await.is_ok_and(|line| line == "ping") {
                 write_line(&mut stream, "pong").await;
             }

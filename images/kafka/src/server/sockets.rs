@@ -1,4 +1,4 @@
-//! Ports that a container opens, and connections that it passes on.
+//! TCP helpers for listening, connecting and proxying.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use tokio::{
 use super::{launch::socket_address, orders::read_line};
 use crate::{Done, plan::listeners::Address};
 
-/// Before a container that is not there is tried again.
+/// Delay before retrying an unreachable container.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
-/// Another container is taken for gone where it has not answered after so long.
+/// Time without a response after which another container is considered down.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connection on which lines are spoken.
+/// A buffered connection for the line protocol.
 pub type Lines = BufReader<TcpStream>;
 
-/// Opens a port of `listeners`.
+/// Binds an address from `listeners`.
 pub async fn bind(address: &Address) -> Done<TcpListener> {
     let bound = TcpListener::bind(socket_address(address)).await;
     Ok(bound.map_err(|error| format!("cannot listen on port {}: {error}", address.port))?)
 }
 
-/// Has each connection attended to by a task of its own, from now on.
+/// Accepts connections in the background and handles each in its own task.
 pub fn attend_to_each<F>(listener: TcpListener, attend: impl Fn(Lines) -> F + Send + 'static)
 where
     F: Future<Output = Option<()>> + Send + 'static,
@@ -37,14 +37,14 @@ where
                     let _ = stream.set_nodelay(true);
                     tokio::spawn(attend(BufReader::new(stream)));
                 }
-                // Out of files, for now.
+                // Most likely out of file descriptors, which is temporary.
                 Err(_) => sleep(RECONNECT_PAUSE).await,
             }
         }
     });
 }
 
-/// None where nothing is there.
+/// Connects to an address. Returns `None` on failure or timeout.
 pub async fn connect(address: &Address) -> Option<Lines> {
     let host = if address.host.is_empty() { "localhost" } else { &address.host };
     let stream = timeout(ANSWER_TIMEOUT, TcpStream::connect((host, address.port))).await.ok()?.ok()?;
@@ -52,23 +52,23 @@ pub async fn connect(address: &Address) -> Option<Lines> {
     Some(BufReader::new(stream))
 }
 
-/// None where the connection has ended.
+/// Writes a line. Returns `None` if the connection is closed.
 pub async fn write_line(stream: &mut Lines, line: &str) -> Option<()> {
     stream.write_all(format!("{line}\n").as_bytes()).await.ok()
 }
 
-/// Says a line; the answer is the next one.
+/// Sends a line and returns the response line.
 pub async fn ask(stream: &mut Lines, line: &str) -> Option<String> {
     write_line(stream, line).await?;
     timeout(ANSWER_TIMEOUT, read_line(stream)).await.ok().filter(|answer| !answer.is_empty())
 }
 
-/// Passes bytes both ways until both ends are done.
+/// Copies bytes in both directions until both sides have closed.
 pub async fn relay(mut client: Lines, mut server: Lines) -> Option<()> {
     copy_bidirectional(&mut client, &mut server).await.ok().map(drop)
 }
 
-/// That port in this container.
+/// Returns the loopback address with this port.
 pub fn on_loopback(port: u16) -> Address {
     Address { host: "127.0.0.1".to_owned(), port }
 }

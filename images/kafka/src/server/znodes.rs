@@ -1,4 +1,5 @@
-//! A client of a real ZooKeeper, with the four requests that containers need: a library would bring thirty crates for them.
+//! A minimal ZooKeeper client with the four requests that containers need. A client library would add about
+//! 30 crates.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use tokio::{
 use super::sockets::{ANSWER_TIMEOUT, Lines, connect};
 use crate::plan::{listeners::Listener, quorum::MeetingPoint};
 
-/// ZooKeeper ignores the password of a new session. By this one the stand-in for it knows another container of this image.
+/// Password sent for new sessions. ZooKeeper ignores it, but this image's ZooKeeper stub uses it to recognize
+/// other containers of this image.
 pub const OWN_PASSWORD: &[u8; 16] = b"milena-container";
 
 const CREATE: i32 = 1;
@@ -22,15 +24,16 @@ const GET_CHILDREN: i32 = 8;
 const NO_NODE: i32 = -101;
 const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
-/// The version of a node that is not there.
+/// The version reported for a node that does not exist.
 const NO_VERSION: i32 = -1;
 /// ZooKeeper's `jute.maxbuffer`.
 const LONGEST_FRAME: usize = 1 << 20;
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// How often a broker looks for its node, which keeps its session alive.
+/// Interval at which a broker checks its registration node, which also keeps its session alive.
 const LISTING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A session, which ends some seconds after it is dropped. Its methods answer none where it is of no more use.
+/// A session, which expires a few seconds after it is dropped. Its methods return `None` if it is no longer
+/// usable.
 pub struct Session(Lines);
 
 fn put_buffer(frame: &mut Vec<u8>, bytes: &[u8]) -> Option<()> {
@@ -39,19 +42,19 @@ fn put_buffer(frame: &mut Vec<u8>, bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The version and the text of a node, from the answer to `GET_DATA`.
+/// Decodes a node's version and data from a `GET_DATA` response.
 fn decode_node(mut answer: Bytes) -> Option<(i32, String)> {
     let length = usize::try_from(answer.try_get_i32().ok()?).unwrap_or(0);
     let (text, stat) = answer.split_at_checked(length)?;
-    // Two transactions and two times stand before it.
+    // The version follows two zxids and two timestamps.
     let version = stat.get(32..)?.try_get_i32().ok()?;
     Some((version, String::from_utf8_lossy(text).into_owned()))
 }
 
 impl Session {
-    /// None where the other end is no ZooKeeper, or does not serve yet.
+    /// Opens a session. Returns `None` if the peer is not a ZooKeeper server or is not ready.
     pub async fn begin(stream: Lines) -> Option<Session> {
-        // The protocol's version and the last transaction; then no former session.
+        // The protocol version and last zxid are 0. They are followed by the timeout and session ID 0.
         let mut request = vec![0; 12];
         request.put_i32(SESSION_TIMEOUT_MS);
         request.put_i64(0);
@@ -74,7 +77,8 @@ impl Session {
         timeout(ANSWER_TIMEOUT, exchange).await.ok()?
     }
 
-    /// The error code, and what follows it. Without watches nothing comes but the answers, in order.
+    /// Sends a request and returns the error code and body. No watches are set, so the next frame is always
+    /// the response.
     async fn request(&mut self, kind: i32, path: &str, rest: &[u8]) -> Option<(i32, Bytes)> {
         let mut request = Vec::new();
         request.put_i32(1);
@@ -86,7 +90,7 @@ impl Session {
         Some((answer.try_get_i32().ok()?, answer))
     }
 
-    /// A node's version and text.
+    /// Returns a node's version and data.
     pub async fn read(&mut self, path: &str) -> Option<(i32, String)> {
         match self.request(GET_DATA, path, &[0]).await? {
             (0, answer) => decode_node(answer),
@@ -95,7 +99,7 @@ impl Session {
         }
     }
 
-    /// The names of a node's children.
+    /// Returns the names of a node's children.
     pub async fn children(&mut self, path: &str) -> Option<Vec<String>> {
         let (0, mut answer) = self.request(GET_CHILDREN, path, &[0]).await? else { return None };
         let names = (0..answer.try_get_i32().ok()?).map(|_| {
@@ -105,7 +109,7 @@ impl Session {
         names.collect()
     }
 
-    /// Whether the node is new. Everybody may do everything with it.
+    /// Creates a node with an open ACL. Returns `false` if it already exists.
     async fn create(&mut self, path: &str, text: &str, is_ephemeral: bool) -> Option<bool> {
         let mut rest = Vec::new();
         put_buffer(&mut rest, text.as_bytes())?;
@@ -118,7 +122,7 @@ impl Session {
         [0, NODE_EXISTS].contains(&code).then_some(code == 0)
     }
 
-    /// Writes a node where it has the version that was read; answers whether it had.
+    /// Writes a node if it still has `version`. Returns whether it did.
     pub async fn replace(&mut self, path: &str, version: i32, text: &str) -> Option<bool> {
         if version == NO_VERSION {
             return self.create(path, text, false).await;
@@ -131,7 +135,8 @@ impl Session {
     }
 }
 
-/// Has a broker stand under `/brokers/ids` from now on, where start scripts count brokers and old tools look for them.
+/// Keeps a broker registered under `/brokers/ids`, where start scripts count brokers and legacy tools
+/// discover them.
 pub fn list_broker(point: &MeetingPoint, id: i32, listeners: &[Listener]) {
     let (Some(chroot), Some(first)) = (point.chroot.clone(), listeners.first()) else { return };
     let endpoints: Vec<_> =
@@ -158,11 +163,12 @@ pub fn list_broker(point: &MeetingPoint, id: i32, listeners: &[Listener]) {
     });
 }
 
-/// Ends with the session.
+/// Maintains the registration until the session fails.
 async fn keep_listed(stream: Lines, chroot: &str, id: i32, node: &str) -> Option<()> {
     let (mut session, path) = (Session::begin(stream).await?, format!("{chroot}/brokers/ids/{id}"));
     loop {
-        // A real Kafka that uses this ZooKeeper would give partitions to a broker that never hears of them.
+        // Do not register if a real Kafka uses this ZooKeeper, because it would assign partitions that this
+        // broker never learns about.
         let is_kafkas = session.read(&format!("{chroot}/cluster/id")).await?.0 != NO_VERSION;
         if !is_kafkas && session.read(&path).await?.0 == NO_VERSION {
             for (end, _) in path.match_indices('/').skip(1) {

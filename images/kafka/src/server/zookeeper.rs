@@ -1,5 +1,6 @@
-//! ZooKeeper's port, for those who wait for it. Health checks are answered here, and sessions by the broker of this container.
-//! Brokers in other containers meet here, as they do at a controller's port.
+//! A ZooKeeper stub for programs that wait for ZooKeeper's port. It responds to health checks and proxies
+//! sessions to this container's broker. Like a controller port, it also serves as the rendezvous point for
+//! other containers.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{Done, plan::listeners::Address, settings::Settings};
 
-/// `zookeeper-server-start FILE`
+/// Runs `zookeeper-server-start FILE`.
 pub async fn start_with_file(words: &[String]) -> Done {
     let (file, rest) = words.split_first().ok_or("USAGE: zookeeper-server-start.sh zookeeper.properties")?;
     if file == "-daemon" {
@@ -24,15 +25,15 @@ pub async fn start_with_file(words: &[String]) -> Done {
     stand_in(settings.get("clientPort").unwrap_or("2181")).await
 }
 
-/// Listens at that port until it is stopped.
+/// Runs the stub on this port until the process is stopped.
 pub async fn stand_in(port: &str) -> Done {
     let mut signals = StopSignals::install()?;
-    let address =
-        Address::parse(&format!(":{port}")).ok_or_else(|| format!("clientPort: '{port}' is no port"))?;
+    let address = Address::parse(&format!(":{port}"))
+        .ok_or_else(|| format!("clientPort: '{port}' is not a valid port"))?;
     let record = Arc::new(HostRecord::default());
     attend_to_each(bind(&address).await?, move |client| answer(client, record.clone()));
     say!(
-        "milena: brokers need no ZooKeeper; binding to port 0.0.0.0/0.0.0.0:{port} for those who wait for it"
+        "milena: brokers need no ZooKeeper; binding to port 0.0.0.0/0.0.0.0:{port} for clients that wait for it"
     );
     signals.wait().await;
     Ok(())
@@ -41,7 +42,7 @@ pub async fn stand_in(port: &str) -> Done {
 async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     let begin = client.fill_buf().await.ok()?;
     if begin.ends_with(znodes::OWN_PASSWORD) {
-        // It comes again, and speaks in lines.
+        // This is another container of this image. It reconnects and uses the line protocol.
         return None;
     }
     if begin.starts_with(b"h") {
@@ -65,7 +66,7 @@ async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
         }
     };
     client.write_all(text.as_bytes()).await.ok()?;
-    // The end of its line is still unread: to close now would reset the connection, and lose the answer.
+    // Drain the unread newline first. Closing now would reset the connection and lose the response.
     client.shutdown().await.ok()?;
     copy(&mut client, &mut sink()).await.ok().map(drop)
 }

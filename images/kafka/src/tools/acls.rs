@@ -18,7 +18,7 @@ const RESOURCE_OPTIONS: [(&str, ResourceKind); 5] = [
     ("user-principal", ResourceKind::User),
 ];
 
-/// What the options for a kind of client stand for.
+/// The operations implied by `--producer`, `--consumer` and `--idempotent`.
 const CLIENT_OPTIONS: [(&str, ResourceKind, &[Operation]); 5] = [
     ("producer", ResourceKind::Topic, &[Operation::Write, Operation::Describe, Operation::Create]),
     ("producer", ResourceKind::TransactionalId, &[Operation::Write, Operation::Describe]),
@@ -27,7 +27,7 @@ const CLIENT_OPTIONS: [(&str, ResourceKind, &[Operation]); 5] = [
     ("consumer", ResourceKind::Group, &[Operation::Read]),
 ];
 
-/// Does what the words say.
+/// Runs the tool with these arguments.
 pub async fn run(words: &[String]) -> Done {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["add", "remove", "list"])?;
@@ -41,7 +41,7 @@ pub async fn run(words: &[String]) -> Done {
     let pattern = Pattern::ALL.iter().copied().find(|known| known.name() == said);
     if pattern.is_none() && (action == "add" || !["any", "match"].contains(&said.as_str())) {
         return Err(format!(
-            "--resource-pattern-type {said} cannot be used here; there are literal and prefixed"
+            "--resource-pattern-type {said} is not valid for this action; use literal or prefixed"
         )
         .into());
     }
@@ -114,17 +114,13 @@ fn operations(flags: &Flags, kind: ResourceKind) -> Done<Vec<Operation>> {
         let is_said = |known: &Operation| {
             known.name().replace('-', "").eq_ignore_ascii_case(&said.trim().replace('_', ""))
         };
-        Operation::ALL
-            .iter()
-            .copied()
-            .find(is_said)
-            .ok_or_else(|| format!("there is no operation {said}").into())
+        Operation::ALL.iter().copied().find(is_said).ok_or_else(|| format!("unknown operation {said}").into())
     };
     let said = flags.values("operation");
     if said.is_empty() { Ok(vec![Operation::All]) } else { said.into_iter().map(read).collect() }
 }
 
-/// Every right that the options name.
+/// Returns all ACLs that the options specify.
 fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> Done<Vec<Right>> {
     let mut whose = Vec::new();
     for (allowed, verb) in [(true, "allow"), (false, "deny")] {

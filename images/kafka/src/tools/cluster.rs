@@ -1,4 +1,4 @@
-//! The scripts that only look at a cluster, most often to see whether it is there.
+//! Read-only scripts, which are mostly used as health checks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
     settings::list,
 };
 
-/// `kafka-broker-api-versions`
+/// Runs `kafka-broker-api-versions`.
 pub async fn show_api_versions(words: &[String]) -> Done {
     let cluster = connect(&parse(words, "")?).await?;
     for broker in cluster.brokers().await? {
@@ -38,7 +38,7 @@ pub async fn show_api_versions(words: &[String]) -> Done {
     Ok(())
 }
 
-/// `kafka-cluster cluster-id`
+/// Runs `kafka-cluster cluster-id`.
 pub async fn show_id(words: &[String]) -> Done {
     let words: Vec<String> = words
         .iter()
@@ -46,28 +46,30 @@ pub async fn show_id(words: &[String]) -> Done {
         .collect();
     let flags = parse(&words, "c= config=")?;
     if flags.others != ["cluster-id"] {
-        return Err("this image's script has the command cluster-id".into());
+        return Err("this image's script supports only the command cluster-id".into());
     }
     say!("Cluster ID: {}", find_quorum(&flags).await?.cluster_id);
     Ok(())
 }
 
-/// What Kafka's controllers would tell.
+/// The quorum information that Kafka's controllers would report.
 struct Quorum {
     cluster_id: String,
-    /// The leader comes first.
+    /// Voter IDs, with the leader first.
     voters: Vec<i32>,
 }
 
-/// There is no quorum: the brokers stand for its voters. Brokers may wait for a controller to be healthy, so where no broker
-/// runs beside the tool, an open port is enough, and the container's variables tell the rest.
+/// Reports the brokers as voters, because Milena has no quorum. Brokers may wait for a healthy controller
+/// container, so if no broker runs in this container, an open controller port is enough and the result comes
+/// from the environment.
 async fn find_quorum(flags: &Flags) -> Done<Quorum> {
     if let Some(controllers) = flags.value("bootstrap-controller")
         && orders::send("address").await.is_err()
     {
         wait_for_controller(controllers, USUAL_PATIENCE).await?;
         let mut settings = container_settings();
-        // The controller's port opens before the broker beside it serves, which this tool cannot log in to.
+        // The controller port opens before the local broker is ready, and this tool cannot authenticate to
+        // that broker, so wait for its port.
         if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker"))
             && let Some(listener) = listeners::take_from(&mut settings, &Role::Host)?.0.first()
         {
@@ -85,11 +87,11 @@ async fn find_quorum(flags: &Flags) -> Done<Quorum> {
     Ok(Quorum { cluster_id: overview.cluster_id.unwrap_or_default(), voters })
 }
 
-/// `kafka-metadata-quorum describe --status`
+/// Runs `kafka-metadata-quorum describe --status`.
 pub async fn show_quorum(words: &[String]) -> Done {
     let flags = parse(words, "status")?;
     if flags.others != ["describe"] {
-        return Err("this image's script has the command describe --status".into());
+        return Err("this image's script supports only the command describe --status".into());
     }
     let Quorum { cluster_id, mut voters } = find_quorum(&flags).await?;
     say!("ClusterId:              {cluster_id}");
@@ -100,12 +102,13 @@ pub async fn show_quorum(words: &[String]) -> Done {
     Ok(())
 }
 
-/// `kafka-metadata-shell --snapshot FILE ls /brokers`, by which scripts count brokers. The broker of this container is asked.
+/// Runs `kafka-metadata-shell --snapshot FILE ls /brokers`, which scripts use to count brokers. Queries this
+/// container's broker.
 pub async fn list_broker_ids(words: &[String]) -> Done {
     let flags = parse(words, "s= snapshot=")?;
     let command = flags.others.join(" ");
     if !["ls /brokers", "ls /image/cluster/brokers"].contains(&command.trim_end_matches('/')) {
-        return Err("this image's script has the command ls /brokers".into());
+        return Err("this image's script supports only the command ls /brokers".into());
     }
     let own = parse(&["--bootstrap-controller=".to_owned()], "")?;
     for broker in connect(&own).await?.brokers().await? {
@@ -114,7 +117,7 @@ pub async fn list_broker_ids(words: &[String]) -> Done {
     Ok(())
 }
 
-/// `kafka-log-dirs --describe`
+/// Runs `kafka-log-dirs --describe`.
 pub async fn show_log_dirs(words: &[String]) -> Done {
     let flags = parse(words, "describe topic-list=")?;
     flags.action(&["describe"])?;
@@ -148,7 +151,7 @@ pub async fn show_log_dirs(words: &[String]) -> Done {
     Ok(())
 }
 
-/// `kafka-get-offsets`
+/// Runs `kafka-get-offsets`.
 pub async fn show_offsets(words: &[String]) -> Done {
     let flags = parse(words, "topic= partitions= time= exclude-internal-topics")?;
     let place = match flags.value("time") {
@@ -176,7 +179,7 @@ pub async fn show_offsets(words: &[String]) -> Done {
     Ok(())
 }
 
-/// `cub kafka-ready -b HOST:PORT BROKERS SECONDS`
+/// Runs `cub kafka-ready -b HOST:PORT BROKERS SECONDS`.
 pub async fn wait_for_brokers(words: &[String]) -> Done {
     let long = |word: &String| match word.as_str() {
         "-b" | "--bootstrap_broker_list" | "--bootstrap-servers" => "--bootstrap-server".to_owned(),
@@ -187,7 +190,7 @@ pub async fn wait_for_brokers(words: &[String]) -> Done {
     let flags: Flags = parse(&words.iter().map(long).collect::<Vec<_>>(), "s= security-protocol=")?;
     let numbers: Vec<u32> = flags.others.iter().filter_map(|word| word.parse().ok()).collect();
     let &[expected, seconds] = numbers.as_slice() else {
-        return Err("kafka-ready takes a number of brokers, and of seconds".into());
+        return Err("kafka-ready requires a broker count and a timeout in seconds".into());
     };
     let mut properties: Properties = client_settings(&flags, &[], &[])?;
     properties.set("default.api.timeout.ms", (u64::from(seconds) * 1000).to_string());
@@ -199,7 +202,5 @@ pub async fn wait_for_brokers(words: &[String]) -> Done {
         Ok::<(), Failure>(())
     };
     let waited = timeout(Duration::from_secs(seconds.into()), wait).await;
-    waited.map_err(|_| {
-        format!("Expected {expected} brokers, and they were not there within {seconds} seconds")
-    })?
+    waited.map_err(|_| format!("Expected {expected} brokers, but found fewer within {seconds} seconds"))?
 }

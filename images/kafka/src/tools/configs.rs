@@ -16,19 +16,19 @@ const OPTIONS: &str = "alter describe all entity-type= entity-name= entity-defau
                        topic= broker= broker-defaults broker-logger= user= user-defaults client= client-defaults ip= ip-defaults \
                        group= force";
 
-/// New values by name; none: back to the default.
+/// New values by config key. `None` resets a key to its default.
 type Changes = BTreeMap<String, Option<String>>;
 
-/// What settings belong to.
+/// The entity that a config belongs to.
 #[derive(Clone, Copy)]
 struct Entity<'a> {
-    /// In the singular.
+    /// The entity type in the singular, such as `topic`.
     kind: &'a str,
-    /// Empty for the default of its kind; none for all of it.
+    /// The entity name: empty for the type's default, or `None` for all entities of the type.
     name: Option<&'a str>,
 }
 
-/// Types and names are paired in their order, as Kafka's tool does it.
+/// Returns the selected entities. Types and names are paired by position, as in Kafka's tool.
 fn entities(flags: &Flags) -> Vec<Entity<'_>> {
     let mut names = flags
         .all()
@@ -63,7 +63,7 @@ fn changes(flags: &Flags) -> Done<Changes> {
     }
 }
 
-/// Does what the words say.
+/// Runs the tool with these arguments.
 pub async fn run(words: &[String]) -> Done {
     let flags = parse(words, OPTIONS)?;
     let (action, entities) = (flags.action(&["alter", "describe"])?, entities(&flags));
@@ -90,7 +90,8 @@ pub async fn run(words: &[String]) -> Done {
     if has_quotas {
         alter_quotas(&cluster, &entities, changes).await?;
     } else {
-        // A broker takes them at its start alone: the program that runs it starts it again.
+        // The broker reads `advertised.listeners` only at startup, so the container's main process restarts
+        // it.
         let advertised =
             if first.kind == "broker" { changes.remove("advertised.listeners").flatten() } else { None };
         if !changes.is_empty() {
@@ -107,7 +108,8 @@ pub async fn run(words: &[String]) -> Done {
     Ok(())
 }
 
-/// Start scripts put users into ZooKeeper before they start their broker. Answers whether that broker will find this one.
+/// Saves a password for the broker to load at startup, because start scripts add users to ZooKeeper before
+/// they start the broker. Returns whether the broker will load it.
 async fn leave_password_for_start(user: &str, changes: &Changes) -> Done<bool> {
     let settings = container_settings();
     let is_brokers_container = ["listeners", "advertised.listeners"]
@@ -129,15 +131,15 @@ async fn leave_password_for_start(user: &str, changes: &Changes) -> Done<bool> {
     let (known, own) = (state::read(state::SCRAM_USERS).unwrap_or_default(), format!("{user}="));
     let others: String = known.split_inclusive('\n').filter(|line| !line.starts_with(&own)).collect();
     state::write(state::SCRAM_USERS, &format!("{others}{own}{password}\n"))?;
-    // A broker reads the file only after it has begun to take orders.
+    // The main process reads the file only after it has opened the control socket.
     let is_in_time = !orders::are_taken().await;
     if is_in_time {
-        eprintln!("The broker of this container gets the user when it starts.");
+        eprintln!("The user will be created when this container's broker starts.");
     }
     Ok(is_in_time)
 }
 
-/// Of `SCRAM-SHA-256=[password=secret]`.
+/// Extracts the password from the options in `SCRAM-SHA-256=[password=secret]`.
 fn password_in(mechanism: &str, options: &str) -> Done<String> {
     let password = bracketed_pairs(options)?.into_iter().find(|(option, _)| option == "password");
     Ok(password.ok_or_else(|| format!("{mechanism} takes [password=PASSWORD]"))?.1)
@@ -155,7 +157,7 @@ fn resource(kind: &str, name: &str) -> Done<Resource> {
         "broker" if name.is_empty() => Resource::Brokers,
         "broker" => Resource::Broker(id()?),
         "broker-logger" => Resource::LogLevels(id()?),
-        _ => return Err(format!("Invalid entity type {kind}s: there are topics, brokers, broker-loggers, groups, users, clients, ips").into()),
+        _ => return Err(format!("Invalid entity type {kind}s: expected one of topics, brokers, broker-loggers, groups, users, clients, ips").into()),
     })
 }
 
@@ -217,7 +219,7 @@ async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Chang
         }
         let user = match entities {
             [Entity { kind: "user", name: Some(user) }] if !user.is_empty() => user,
-            _ => return Err(format!("{name} is a setting of one user").into()),
+            _ => return Err(format!("{name} can be set only for a single named user").into()),
         };
         match value {
             Some(options) => cluster.set_password(user, &password_in(&name, &options)?).await?,

@@ -1,4 +1,5 @@
-//! `kafka-console-consumer`. With `--group` it goes on where the group stands and commits, without being a member.
+//! `kafka-console-consumer`. With `--group`, it resumes from the group's offsets and commits without joining
+//! the group.
 
 use std::{
     collections::BTreeMap,
@@ -20,10 +21,10 @@ use crate::{Done, server::StopSignals};
 const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offset= max-messages= timeout-ms= group= isolation-level= \
                        property= formatter-property= consumer-property= consumer.config= skip-message-on-error new-consumer";
 
-/// Records as they come, each time with their topic.
+/// A merged stream of record batches, each with its topic name.
 type Records = SelectAll<LocalBoxStream<'static, Result<(String, Vec<Record>), Error>>>;
 
-/// Prints records until there are enough, none comes in time, or it is stopped.
+/// Prints records until `--max-messages` or `--timeout-ms` is reached, or a signal arrives.
 pub async fn run(words: &[String]) -> Done {
     let flags = parse(words, OPTIONS)?;
     flags.action(&["topic", "include", "whitelist"])?;
@@ -129,7 +130,7 @@ async fn open(cluster: &Cluster, flags: &Flags, group: Option<&str>) -> Done<Rec
     Ok(all)
 }
 
-/// A record as Kafka's default formatter prints it.
+/// Formats a record like Kafka's default formatter.
 fn line(record: &Record, format: &BTreeMap<String, String>) -> Vec<u8> {
     let said = |name: &str, usual: &'static str| format.get(name).map_or(usual, String::as_str).as_bytes();
     let field = |bytes: &Option<Bytes>| bytes.as_deref().unwrap_or(said("null.literal", "null")).to_vec();

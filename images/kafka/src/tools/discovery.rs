@@ -1,4 +1,4 @@
-//! Where brokers are, for a tool that is given ZooKeeper or a controller instead of them.
+//! Locates brokers for a tool that is given a ZooKeeper or controller address.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::{
     settings::list,
 };
 
-/// The broker that `--zookeeper` stands for.
+/// The bootstrap addresses for a tool.
 pub enum Found {
-    /// That of this container, at this address, whatever it advertises.
+    /// This container's broker, reached at this address regardless of what it advertises.
     Own(String),
-    /// Those that are listed in ZooKeeper.
+    /// Brokers from the options or from their ZooKeeper registrations.
     Listed(String),
 }
 
-/// Waits for the broker of this container, or for those of others at `a:2181,b:2181/kafka`.
-/// Testcontainers for Node makes a user so before the broker has begun to start.
+/// Waits for this container's broker, or for brokers registered at `zookeeper`, such as
+/// `a:2181,b:2181/kafka`. Testcontainers for Node creates a user this way before the broker starts.
 pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> Done<Found> {
     let search = async {
         loop {
@@ -35,14 +35,18 @@ pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> Done<Foun
             sleep(RETRY_PAUSE * 3).await;
         }
     };
-    let found =
-        timeout(patience, search).await.unwrap_or(Err("none is listed there, nor open in this container"));
+    let found = timeout(patience, search)
+        .await
+        .unwrap_or(Err("no broker is registered there or reachable in this container"));
     Ok(found.map_err(|why| {
-        format!("--zookeeper {zookeeper} stands for the brokers, but {why}: say --bootstrap-server HOST:PORT")
+        format!(
+            "cannot find a broker through --zookeeper {zookeeper}: {why}; use --bootstrap-server HOST:PORT"
+        )
     })?)
 }
 
-/// The addresses of the brokers that ZooKeeper lists now, or why they are of no use; none where it lists none.
+/// Returns the addresses of the brokers registered in ZooKeeper, or the reason they are unusable. Returns
+/// `None` if there are no registrations.
 pub async fn listed_brokers(zookeeper: &str) -> Option<Result<String, &'static str>> {
     let (servers, chroot) = zookeeper.split_at(zookeeper.find('/').unwrap_or(zookeeper.len()));
     for server in list(servers) {
@@ -54,7 +58,7 @@ pub async fn listed_brokers(zookeeper: &str) -> Option<Result<String, &'static s
     None
 }
 
-/// The text of each broker's node.
+/// Returns the data of each broker's registration node.
 async fn read_brokers(server: &str, chroot: &str) -> Option<Vec<String>> {
     let address = Address::parse(server).or_else(|| Address::parse(&format!("{server}:2181")))?;
     let (mut session, mut nodes) = (Session::begin(connect(&address).await?).await?, Vec::new());
@@ -65,7 +69,8 @@ async fn read_brokers(server: &str, chroot: &str) -> Option<Vec<String>> {
     Some(nodes)
 }
 
-/// Of each broker, a listener without TLS and login. One on `localhost` is for the machine around the containers, and comes last.
+/// Picks one plaintext listener per broker. A `localhost` listener is the last choice, because it is meant
+/// for the Docker host.
 fn open_addresses(nodes: &[String]) -> Result<String, &'static str> {
     let open = |node: &String| {
         let node: Value = serde_json::from_str(node).ok()?;
@@ -77,10 +82,12 @@ fn open_addresses(nodes: &[String]) -> Result<String, &'static str> {
         Some(addresses.min_by_key(Address::is_loopback)?.to_string())
     };
     let addresses: Vec<String> = nodes.iter().filter_map(open).collect();
-    (!addresses.is_empty()).then(|| addresses.join(",")).ok_or("every listener asks for TLS or a login")
+    (!addresses.is_empty())
+        .then(|| addresses.join(","))
+        .ok_or("every listener requires TLS or authentication")
 }
 
-/// Waits until one of these controllers has its port open.
+/// Waits until one of the controllers accepts connections.
 pub async fn wait_for_controller(controllers: &str, patience: Duration) -> Done {
     let search = async {
         loop {
@@ -92,7 +99,7 @@ pub async fn wait_for_controller(controllers: &str, patience: Duration) -> Done 
             sleep(RETRY_PAUSE).await;
         }
     };
-    Ok(timeout(patience, search).await.map_err(|_| format!("no controller answers at {controllers}"))?)
+    Ok(timeout(patience, search).await.map_err(|_| format!("no controller is reachable at {controllers}"))?)
 }
 
 #[cfg(test)]

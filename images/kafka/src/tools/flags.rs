@@ -1,32 +1,33 @@
-//! Options as Kafka's tools take them: with one dash or two, `=` or a blank before the value, and cut short where that is clear.
+//! Parses options like Kafka's tools: one or two dashes, `=` or a space before the value, and unambiguous
+//! abbreviations.
 
 use std::{collections::BTreeMap, str::FromStr};
 
-/// What a tool was given.
+/// Parsed command-line arguments.
 pub struct Flags {
-    /// Each option by its whole name, in their order; one without a value has an empty one.
+    /// Full option names and their values, in order. An option without a value has an empty string.
     given: Vec<(String, String)>,
-    /// The words that belong to no option.
+    /// The positional arguments.
     pub others: Vec<String>,
 }
 
-/// The options of a list in which `=` stands behind those that take a value, and `?` behind those that may.
+/// Splits an option list into names and markers: `=` for a required value, `?` for an optional value.
 fn options(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.split_whitespace().map(|option| option.split_at(option.trim_end_matches(['=', '?']).len()))
 }
 
-/// What `--help` prints.
+/// Returns the `--help` text.
 pub fn usage(list: &str) -> String {
     let line =
         |(name, takes): (&str, &str)| format!("\n  --{name}{}", if takes.is_empty() { "" } else { " VALUE" });
     format!(
-        "Milena's stand-in for Kafka's script of this name. It takes:{}",
+        "Milena's replacement for the Kafka script of the same name. Supported options:{}",
         options(list).map(line).collect::<String>()
     )
 }
 
 impl Flags {
-    /// Reads words by a list of options.
+    /// Parses arguments against an option list.
     pub fn parse(words: &[String], list: &str) -> Result<Flags, String> {
         let mut flags = Flags { given: Vec::new(), others: Vec::new() };
         let mut words = words.iter().peekable();
@@ -41,7 +42,7 @@ impl Flags {
             let only = begun.next().filter(|_| begun.next().is_none());
             let (name, takes) = options(list).find(|(name, _)| *name == said).or(only).ok_or_else(|| {
                 format!(
-                    "{said} is not a recognized option of this image's script; --help lists those that are"
+                    "{said} is not a recognized option of this image's script; see --help for the supported options"
                 )
             })?;
             let value = match (value, takes) {
@@ -55,32 +56,32 @@ impl Flags {
         Ok(flags)
     }
 
-    /// Each option with its value, in their order.
+    /// Returns all options and their values, in order.
     pub fn all(&self) -> impl Iterator<Item = (&str, &str)> {
         self.given.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The values of an option that may be repeated.
+    /// Returns the values of a repeatable option.
     pub fn values(&self, name: &str) -> Vec<&str> {
         self.all().filter(|(given, _)| *given == name).map(|(_, value)| value).collect()
     }
 
-    /// The last value of an option.
+    /// Returns the last value of an option.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.values(name).pop()
     }
 
-    /// Whether an option is there.
+    /// Returns whether an option is present.
     pub fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
     }
 
-    /// The value of an option that has to be there.
+    /// Returns the value of a required option.
     pub fn required(&self, name: &str) -> Result<&str, String> {
         self.value(name).ok_or_else(|| format!("Missing required argument \"[{name}]\""))
     }
 
-    /// An option's number.
+    /// Parses an option's value as a number.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let read = |text: &str| {
             text.trim().parse().map_err(|_| format!("Cannot parse argument '{text}' of option {name}"))
@@ -88,7 +89,7 @@ impl Flags {
         self.value(name).map(read).transpose()
     }
 
-    /// The `NAME=VALUE` of an option that may be repeated.
+    /// Returns the `NAME=VALUE` pairs of a repeatable option.
     pub fn pairs(&self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let pair =
             |text: &str| text.split_once('=').map(|(name, value)| (name.trim().to_owned(), value.to_owned()));
@@ -98,7 +99,7 @@ impl Flags {
             .collect()
     }
 
-    /// The one of these options that is there.
+    /// Returns which of these options is present. Fails unless there is exactly one.
     pub fn action<'a>(&self, actions: &[&'a str]) -> Result<&'a str, String> {
         let mut given = actions.iter().copied().filter(|action| self.has(action));
         let only = given.next().filter(|_| given.next().is_none());
@@ -106,7 +107,7 @@ impl Flags {
     }
 }
 
-/// `a=1,b=[x,y]`: commas in brackets belong to the value.
+/// Parses `a=1,b=[x,y]`. Commas inside brackets are part of the value.
 pub fn bracketed_pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut depth = 0usize;
     let parts = text.split(|letter| {

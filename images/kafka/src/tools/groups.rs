@@ -10,7 +10,7 @@ use crate::{Done, settings::list};
 const OPTIONS: &str = "list describe delete reset-offsets group= all-groups topic= all-topics offsets members state? verbose timeout= \
                        dry-run execute to-earliest to-latest to-offset= to-datetime= shift-by=";
 
-/// Does what the words say.
+/// Runs the tool with these arguments.
 pub async fn run(words: &[String]) -> Done {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "delete", "reset-offsets"])?;

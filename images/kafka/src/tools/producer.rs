@@ -17,7 +17,7 @@ use crate::Done;
 const OPTIONS: &str = "topic= property= reader-property= producer-property= producer.config= compression-codec? \
                        request-required-acks= sync batch-size= timeout= max-block-ms= request-timeout-ms= message-send-max-retries=";
 
-/// So many lines are read ahead, and written together.
+/// Maximum number of lines that are read ahead and produced together.
 const LINES_AT_ONCE: usize = 4096;
 
 /// Writes each line of standard input as a record.
@@ -33,15 +33,14 @@ pub async fn run(words: &[String]) -> Done {
         Some(name) => Compression::ALL
             .into_iter()
             .find(|known| known.to_string() == name)
-            .ok_or_else(|| format!("there is no codec {name}"))?,
+            .ok_or_else(|| format!("unknown compression codec {name}"))?,
     };
     let leader_only =
         matches!(flags.value("request-required-acks").or(settings.get("acks")), Some("0" | "1"));
     let cluster = connect_with(&flags, settings).await?;
     let found = timeout(cluster.config().patience, wait_for_topic(&cluster, topic)).await;
-    found.map_err(|_| {
-        format!("Topic {topic} not present in metadata: the broker makes no topics by itself")
-    })??;
+    found
+        .map_err(|_| format!("Topic {topic} not present in metadata: the broker did not auto-create it"))??;
     let mut writer = Writer::new(&cluster, topic, Options { leader_only, codec: codec.into() }).await?;
     let (sender, mut input) = mpsc::channel(LINES_AT_ONCE);
     thread::spawn(move || {
@@ -75,7 +74,7 @@ fn split_once<'a>(bytes: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8
     bytes.get(..at).zip(bytes.get(at + separator.len()..))
 }
 
-/// The record of a line, or what the line lacks.
+/// Parses a line into a record, or returns the name of the missing separator.
 fn record(mut line: &[u8], format: &BTreeMap<String, String>) -> Result<NewRecord, &'static str> {
     let said = |name: &str, usual: &'static str| format.get(name).map_or(usual, String::as_str);
     let is_on = |name| said(name, "").eq_ignore_ascii_case("true");

@@ -1,4 +1,5 @@
-//! `kafka-storage`. The broker formats its directories itself: what is said here is kept for its start.
+//! `kafka-storage`. The broker formats its own directories, so `format` only saves its arguments for the
+//! broker's startup.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
@@ -8,12 +9,13 @@ use crate::{Done, state};
 const OPTIONS: &str = "t= cluster-id= c= config= S= add-scram= g ignore-formatted s standalone N no-initial-controllers I= \
                        initial-controllers= r= release-version= f= feature=";
 
-/// Does what the words say.
+/// Runs the tool with these arguments.
 pub fn run(words: &[String]) -> Done {
     let flags = Flags::parse(words, OPTIONS)?;
     match flags.others.first().map(String::as_str) {
         Some("random-uuid") => {
-            // Tools would take an id that begins with a dash for an option.
+            // Clear the top bit so that the ID cannot start with a dash, which tools would parse as an
+            // option.
             let id = rand::random::<u128>() >> 1;
             say!("{}", URL_SAFE_NO_PAD.encode(id.to_be_bytes()));
         }
@@ -26,14 +28,14 @@ pub fn run(words: &[String]) -> Done {
             if !users.is_empty() {
                 state::write(state::SCRAM_USERS, &users)?;
             }
-            say!("Formatting is left to the broker's start.");
+            say!("The broker will format its directories at startup.");
         }
-        _ => return Err("this image's script has the commands format and random-uuid".into()),
+        _ => return Err("this image's script supports only the commands format and random-uuid".into()),
     }
     Ok(())
 }
 
-/// The line of the user in `SCRAM-SHA-256=[name=alice,password=secret]`.
+/// Converts `SCRAM-SHA-256=[name=alice,password=secret]` to a `NAME=PASSWORD` line.
 fn user(text: &str) -> Done<String> {
     let (_, inner) = bracketed_pairs(text)?.pop().unwrap_or_default();
     let options = bracketed_pairs(&inner)?;
@@ -42,6 +44,6 @@ fn user(text: &str) -> Done<String> {
     };
     let both = said("name").zip(said("password")).filter(|(name, _)| !name.contains('='));
     let (name, password) =
-        both.ok_or("--add-scram takes SCRAM-SHA-256=[name=NAME,password=PASSWORD] here")?;
+        both.ok_or("--add-scram must have the form SCRAM-SHA-256=[name=NAME,password=PASSWORD]")?;
     Ok(format!("{name}={password}\n"))
 }

@@ -10,10 +10,10 @@ const OPTIONS: &str = "list describe create alter delete topic= partitions= repl
                        exclude-internal under-replicated-partitions unavailable-partitions under-min-isr-partitions \
                        at-min-isr-partitions topics-with-overrides force disable-rack-aware";
 
-/// Whether a partition is shown, given its topic's `min.insync.replicas`.
+/// A predicate on a partition and its topic's `min.insync.replicas`.
 type Trouble = fn(&Partition, usize) -> bool;
 
-/// Options that show only partitions in such a state.
+/// Options that filter partitions by their state.
 const TROUBLES: [(&str, Trouble); 4] = [
     ("under-replicated-partitions", |partition, _| partition.is_under_replicated()),
     ("unavailable-partitions", |partition, _| partition.leader.is_none()),
@@ -21,7 +21,7 @@ const TROUBLES: [(&str, Trouble); 4] = [
     ("at-min-isr-partitions", |partition, least| partition.isr.len() == least),
 ];
 
-/// Does what the words say.
+/// Runs the tool with these arguments.
 pub async fn run(words: &[String]) -> Done {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "create", "alter", "delete"])?;
@@ -47,7 +47,7 @@ pub async fn run(words: &[String]) -> Done {
             "list" => say!("{}", topic.name),
             "describe" => describe(&cluster, topic, &flags).await?,
             "alter" if flags.has("config") => {
-                return Err("kafka-configs changes the settings of a topic".into());
+                return Err("use kafka-configs to change a topic's config".into());
             }
             "alter" => {
                 let count =
@@ -64,7 +64,7 @@ pub async fn run(words: &[String]) -> Done {
     Ok(())
 }
 
-/// Kafka's tool says it on standard output, too.
+/// Prints the error to stdout, as Kafka's tool does in addition to stderr.
 fn tell_error(error: &Error) {
     let said = error.kafka().and_then(|kafka| kafka.message.clone());
     say!("Error while executing topic command : {}", said.unwrap_or_else(|| error.to_string()));

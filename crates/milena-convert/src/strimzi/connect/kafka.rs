@@ -1,4 +1,4 @@
-//! Where the workers of one of Strimzi's KafkaConnects find their Kafka, and how they log in.
+//! Converts the Kafka connection and authentication of a Strimzi KafkaConnect.
 
 use serde_json::{Map, Value, json};
 
@@ -9,7 +9,8 @@ use crate::{
     tree::Field,
 };
 
-/// The fields of the spec that say so. A Kafka of Strimzi's becomes a KafkaCluster; any other stays, with its login in `config`.
+/// Builds the connection fields of the spec. A Strimzi cluster becomes a KafkaCluster reference. Any other
+/// cluster keeps its address, and its authentication goes into `config`.
 pub fn convert<'a>(
     conversion: &Conversion<'a>,
     connect: &Object<'a>,
@@ -41,10 +42,11 @@ pub fn convert<'a>(
         conversion.options.namespace.is_none() && connect.namespace.is_some_and(|own| own != *other)
     });
     if namespace.is_some() {
-        spec.get("bootstrapServers")
-            .remark("the KafkaCluster is in another namespace: its spec.namespaces has to allow this one");
+        spec.get("bootstrapServers").remark(
+            "the KafkaCluster is in another namespace: its spec.namespaces must allow this namespace",
+        );
     }
-    // The operator gives workers the certificates of their listener.
+    // The operator provides the listener's certificates to the workers.
     spec.get("tls").take();
     compact(json!({
         "cluster": namespace.map_or_else(|| cluster.clone(), |namespace| format!("{namespace}/{cluster}")),
@@ -53,7 +55,7 @@ pub fn convert<'a>(
     }))
 }
 
-/// The KafkaUser that Strimzi's of that login becomes: workers get no rights that they did not have.
+/// Returns the converted KafkaUser for this authentication, so that workers gain no additional permissions.
 fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
     let name = match login.get("type").text()? {
         "tls" => login.at("certificateAndKey.secretName").text_up_to(230),
@@ -61,7 +63,7 @@ fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
         _ => None,
     };
     let Some(name) = name else {
-        return login.refuse("the operator makes workers a user of their own, with rights to all topics unless spec.acls says less");
+        return login.refuse("the operator creates a user for the workers, with access to all topics unless spec.acls restricts it");
     };
     login.take();
     let name = object_name(&format!("{name}{SUFFIX}"));
@@ -70,7 +72,7 @@ fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
             && one.pointer("/metadata/name").is_some_and(|own| *own == name)
     };
     if !conversion.objects.iter().any(is_user) {
-        login.remark(format!("workers log in as the KafkaUser {name}: convert theirs, too, or take spec.user out to have one made"));
+        login.remark(format!("workers authenticate as the KafkaUser {name}: add their Strimzi KafkaUser to the input, or remove spec.user to have one created"));
     }
     Some(name)
 }
@@ -105,7 +107,7 @@ fn client_settings<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Vec
         _ => None,
     };
     let mut all = known
-        .or_else(|| login.refuse("put this login into spec.config, by the settings of Kafka's clients"))
+        .or_else(|| login.refuse("configure this authentication in spec.config with Kafka client properties"))
         .unwrap_or_default();
     let sasl = if all.iter().any(|(name, _)| *name == "sasl.mechanism") { "SASL_" } else { "" };
     all.push(("security.protocol", format!("{sasl}{}", if is_encrypted { "SSL" } else { "PLAINTEXT" })));

@@ -1,8 +1,9 @@
-# What Bitnami's image runs of the user's before Kafka starts. This is sourced, so that its variables count.
+# Runs the user hooks that Bitnami's image runs before Kafka starts. Source this file so that its exports take
+# effect.
 
 [[ $0 == *run.sh || -n ${!KAFKA_CFG_*}${ALLOW_PLAINTEXT_LISTENER:-} ]] && is_bitnamis=yes || is_bitnamis=
 
-# Commands that print a setting, such as the id from the host's name.
+# Commands that print a config value, such as a node ID derived from the host name.
 for command in KAFKA_{NODE_ID,BROKER_ID,CONTROLLER_QUORUM_VOTERS}_COMMAND BROKER_ID_COMMAND; do
   [ -n "${!command:-}" ] || continue
   setting=${command#KAFKA_}
@@ -11,7 +12,8 @@ for command in KAFKA_{NODE_ID,BROKER_ID,CONTROLLER_QUORUM_VOTERS}_COMMAND BROKER
   unset "$command"
 done
 
-# Scripts for the first start, which the other images leave alone. One that needs the broker waits for it in the background.
+# First-start scripts, which only Bitnami's image runs. A script that needs the broker must wait for it in the
+# background.
 if [ -n "$is_bitnamis" ] && [ ! -e /bitnami/kafka/.user_scripts_initialized ] &&
   compgen -G '/docker-entrypoint-initdb.d/*.sh' >/dev/null; then
   for script in /docker-entrypoint-initdb.d/*.sh; do

@@ -44,7 +44,7 @@ pub trait Cluster {
 pub struct Client {
     /// The client's address.
     pub remote: SocketAddr,
-    /// The address that it reached.
+    /// The server address that the client connected to.
     pub local: SocketAddr,
 }
 

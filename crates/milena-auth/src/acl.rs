@@ -4,21 +4,41 @@
 //! Allowing `Read`, `Write`, `Delete` or `Alter` implies `Describe`, and allowing `AlterConfigs` implies
 //! `DescribeConfigs`. A deny rule only denies the operations that it lists.
 
-mod answers;
 mod binding;
 mod index;
-mod last_answers;
 mod names;
 mod operations;
+mod rbac_cache;
+mod saved_grants;
 #[cfg(test)]
 mod tests;
 
-pub use answers::{Answers, Question};
 pub use binding::{
     Binding, CLUSTER_NAME, Filter, PatternFilter, add_binding, bindings, remove_binding, user_of_principal,
 };
-pub use index::{ANY_NAME, Acls, OfUser};
-pub use last_answers::{LastAnswer, LastAnswers};
+pub use index::{ANY_NAME, Acls, UserAcls};
 pub use operations::{Operations, Rights, Verdict, number};
+pub use rbac_cache::{AccessReview, RbacCache};
+pub use saved_grants::{SavedGrant, SavedGrants};
 
 pub use milena_crds::user::{AclOperation, AclPatternType, AclPermission, AclResourceType, AclRule};
+
+/// Former name of [`AccessReview`].
+#[deprecated(note = "renamed to `AccessReview`")]
+pub type Question = AccessReview;
+
+/// Former name of [`RbacCache`].
+#[deprecated(note = "renamed to `RbacCache`")]
+pub type Answers = RbacCache;
+
+/// Former name of [`SavedGrants`].
+#[deprecated(note = "renamed to `SavedGrants`")]
+pub type LastAnswers = SavedGrants;
+
+/// Former name of [`SavedGrant`].
+#[deprecated(note = "renamed to `SavedGrant`")]
+pub type LastAnswer = SavedGrant;
+
+/// Former name of [`UserAcls`].
+#[deprecated(note = "renamed to `UserAcls`")]
+pub type OfUser = UserAcls;

@@ -9,7 +9,6 @@
 //! never contains a secret, and does not reveal to the client whether a user exists.
 
 pub mod acl;
-mod allowance;
 pub mod certificate;
 mod denied;
 pub mod jwt;
@@ -18,7 +17,12 @@ pub mod oauth_bearer;
 pub mod plain;
 mod principal;
 pub mod scram;
+mod token_bucket;
 
-pub use allowance::Allowance;
 pub use denied::Denied;
 pub use principal::Principal;
+pub use token_bucket::TokenBucket;
+
+/// Former name of [`TokenBucket`].
+#[deprecated(note = "renamed to `TokenBucket`")]
+pub type Allowance = TokenBucket;

@@ -8,8 +8,8 @@ use crate::certificate::MappingRules;
 ///
 /// # Errors
 /// Returns a message that describes the problem and how to fix it.
-pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), String> {
-    match way.kind {
+pub fn check(config: &ListenerAuthentication, is_encrypted: bool) -> Result<(), String> {
+    match config.kind {
         AuthenticationType::ScramSha256 | AuthenticationType::ScramSha512 => {}
         AuthenticationType::Tls if !is_encrypted => {
             return Err(
@@ -17,7 +17,7 @@ pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), Str
                     .to_owned(),
             );
         }
-        _ if !is_encrypted && !way.allow_plain_text => {
+        _ if !is_encrypted && !config.allow_plain_text => {
             return Err(
                 "passwords and tokens would be sent in plain text: set tls: true, or allowPlainText: true \
                         if the network is trusted"
@@ -26,8 +26,8 @@ pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), Str
         }
         _ => {}
     }
-    if way.kind == AuthenticationType::OAuth {
-        match (&way.jwks_endpoint_uri, &way.valid_issuer_uri) {
+    if config.kind == AuthenticationType::OAuth {
+        match (&config.jwks_endpoint_uri, &config.valid_issuer_uri) {
             // The issuer is not contacted in this case, so its name can be any string.
             (Some(keys), _) => check_https("jwksEndpointUri", keys)?,
             (None, Some(issuer)) => check_https("validIssuerUri", issuer)?,
@@ -38,7 +38,7 @@ pub fn check(way: &ListenerAuthentication, is_encrypted: bool) -> Result<(), Str
             }
         }
     }
-    let rules = way.principal_mapping_rules.as_deref().map(MappingRules::parse).transpose();
+    let rules = config.principal_mapping_rules.as_deref().map(MappingRules::parse).transpose();
     rules.map(drop).map_err(|error| format!("principalMappingRules: {error}"))
 }
 
@@ -57,12 +57,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_could_log_in_by_is_refused() {
+    fn unusable_auth_config_is_rejected() {
         let check = |text: &str, is_encrypted| {
-            let way: ListenerAuthentication = serde_json::from_str(text).unwrap();
-            check(&way, is_encrypted).err()
+            let config: ListenerAuthentication = serde_json::from_str(text).unwrap();
+            check(&config, is_encrypted).err()
         };
-        for (way, is_encrypted) in [
+        for (config, is_encrypted) in [
             (r#"{"type": "scram-sha-512"}"#, false),
             (r#"{"type": "plain"}"#, true),
             (r#"{"type": "plain", "allowPlainText": true}"#, false),
@@ -74,9 +74,9 @@ mod tests {
             ),
             (r#"{"type": "tls", "principalMappingRules": "DEFAULT"}"#, true),
         ] {
-            assert_eq!(check(way, is_encrypted), None, "{way}");
+            assert_eq!(check(config, is_encrypted), None, "{way}");
         }
-        for (way, is_encrypted, why) in [
+        for (config, is_encrypted, why) in [
             (r#"{"type": "plain"}"#, false, "allowPlainText"),
             (r#"{"type": "serviceaccount"}"#, false, "allowPlainText"),
             (r#"{"type": "tls", "allowPlainText": true}"#, false, "tls: true"),
@@ -89,7 +89,7 @@ mod tests {
             ),
             (r#"{"type": "tls", "principalMappingRules": "default"}"#, true, "principalMappingRules"),
         ] {
-            assert!(check(way, is_encrypted).unwrap().contains(why), "{way}");
+            assert!(check(config, is_encrypted).unwrap().contains(why), "{way}");
         }
     }
 }

@@ -101,7 +101,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_is_read_or_refused(message: Vec<u8>, text in "n,(a=.{0,3})?,\x01([a-z]=.{0,3}\x01){0,3}") {
+        fn arbitrary_input_does_not_panic(message: Vec<u8>, text in "n,(a=.{0,3})?,\x01([a-z]=.{0,3}\x01){0,3}") {
             let _ = (BearerLogin::parse(&message), BearerLogin::parse(text.as_bytes()));
         }
     }

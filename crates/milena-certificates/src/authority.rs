@@ -6,16 +6,16 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
-use crate::given::{newest, pem, read_all};
-use crate::{Error, Given, Validity};
+use crate::validation::{newest, pem, read_all};
+use crate::{CertificateInfo, Error, Validity};
 
 const DAY: i64 = 24 * 3600;
 /// Lifetime of a CA certificate in seconds: 10 years.
-const AUTHORITY: i64 = 3652 * DAY;
+const CA_LIFETIME: i64 = 3652 * DAY;
 /// Lifetime of broker and user certificates in seconds: 1 year.
 const YEAR: i64 = 365 * DAY;
 /// Seconds by which certificates are backdated to tolerate clock skew.
-const EARLIER: i64 = 3600;
+const BACKDATE: i64 = 3600;
 
 /// A certificate authority. Renewal keeps its key, so peers with either the old or the new CA certificate
 /// trust everything that it has signed.
@@ -55,7 +55,7 @@ impl Authority {
     /// Fails if random numbers are unavailable or the name is not valid in a certificate.
     pub fn generate(name: &str, now: i64) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
-        let certificate = sign_itself(subject(name), &key, now)?;
+        let certificate = self_sign(subject(name), &key, now)?;
         Self::read(&certificate, &key.serialize_pem())
     }
 
@@ -125,7 +125,7 @@ impl Authority {
     /// Returns whether the certificate's authority key identifier names this CA. Does not verify the
     /// signature.
     #[must_use]
-    pub fn has_signed(&self, one: &Given) -> bool {
+    pub fn has_signed(&self, one: &CertificateInfo) -> bool {
         one.signed_by.as_ref() == Some(&self.key_id)
     }
 
@@ -137,7 +137,7 @@ impl Authority {
         if now < self.validity.renewal() {
             return Ok(None);
         }
-        let mut certificates = sign_itself(self.subject.clone(), self.issuer.key(), now)?;
+        let mut certificates = self_sign(self.subject.clone(), self.issuer.key(), now)?;
         let before = read_all(&self.certificates).unwrap_or_default();
         for one in before.iter().filter(|one| one.validity.end > now) {
             certificates.push_str(&pem(&one.der));
@@ -178,8 +178,8 @@ impl Authority {
 }
 
 /// Creates a self-signed CA certificate.
-fn sign_itself(name: DistinguishedName, key: &KeyPair, now: i64) -> Result<String, Error> {
-    let mut parameters = lasting(now, AUTHORITY);
+fn self_sign(name: DistinguishedName, key: &KeyPair, now: i64) -> Result<String, Error> {
+    let mut parameters = params_valid_for(now, CA_LIFETIME);
     parameters.distinguished_name = name;
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -187,7 +187,7 @@ fn sign_itself(name: DistinguishedName, key: &KeyPair, now: i64) -> Result<Strin
 }
 
 fn leaf(name: &str, usage: ExtendedKeyUsagePurpose, now: i64) -> CertificateParams {
-    let mut parameters = lasting(now, YEAR);
+    let mut parameters = params_valid_for(now, YEAR);
     parameters.distinguished_name = subject(name);
     parameters.use_authority_key_identifier_extension = true;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -195,10 +195,10 @@ fn leaf(name: &str, usage: ExtendedKeyUsagePurpose, now: i64) -> CertificatePara
     parameters
 }
 
-fn lasting(now: i64, seconds: i64) -> CertificateParams {
+fn params_valid_for(now: i64, seconds: i64) -> CertificateParams {
     let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let mut parameters = CertificateParams::default();
-    parameters.not_before = time(now.saturating_sub(EARLIER));
+    parameters.not_before = time(now.saturating_sub(BACKDATE));
     parameters.not_after = time(now.saturating_add(seconds));
     parameters
 }

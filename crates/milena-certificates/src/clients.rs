@@ -16,12 +16,12 @@ use crate::trust::{check_client, check_signature_12, check_signature_13};
 
 /// Verifies client certificates against a set of CAs after the handshake.
 #[derive(Debug)]
-pub struct Clients {
+pub struct ClientVerifier {
     webpki: Arc<dyn ClientCertVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Creates a verifier that trusts these CAs.
     ///
     /// # Errors
@@ -107,9 +107,10 @@ mod tests {
     const NOW: i64 = 1_798_000_000;
 
     #[test]
-    fn only_a_current_certificate_for_clients_by_the_authority_has_a_name() {
+    fn only_valid_client_certificates_from_the_ca_are_identified() {
         let [ours, other] = ["proxy", "proxy"].map(|name| Authority::generate(name, NOW).unwrap());
-        let clients = Clients::new(read_certificates(ours.certificates().as_bytes()).unwrap()).unwrap();
+        let clients =
+            ClientVerifier::new(read_certificates(ours.certificates().as_bytes()).unwrap()).unwrap();
         let name = |issued: Issued, now| {
             clients.name_of(&read_certificates(issued.certificate.as_bytes()).unwrap(), now)
         };

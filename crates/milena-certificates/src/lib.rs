@@ -10,20 +10,24 @@
 
 mod authority;
 mod clients;
-mod given;
+mod deprecated;
 mod pem_text;
 mod servers;
 mod trust;
+mod validation;
 
 #[cfg(test)]
 mod tests;
 
 pub use authority::{Authority, Issued};
-pub use clients::{AnyClient, Clients};
-pub use given::{Given, Unusable, judge, judge_authorities};
+pub use clients::{AnyClient, ClientVerifier};
+pub use deprecated::*;
 pub use pem_text::{NotPem, read_certificates, read_private_key};
-pub use servers::Servers;
-pub use trust::{certified_key, check_client, check_signature_12, check_signature_13, clearer, is_authority};
+pub use servers::ServerVerifier;
+pub use trust::{
+    certified_key, check_client, check_signature_12, check_signature_13, clearer_error, is_authority,
+};
+pub use validation::{CertificateInfo, Unusable, parse_ca_bundle, validate_server_certificate};
 
 /// An error while creating a certificate.
 #[derive(Debug, thiserror::Error)]

@@ -95,7 +95,7 @@ mod tests {
     use crate::Authority;
 
     #[test]
-    fn pem_is_read_as_people_save_it_and_no_message_shows_it() {
+    fn pem_variants_are_parsed_and_errors_omit_the_input() {
         let authority = Authority::generate("demo", 1_798_000_000).unwrap();
         let (certificate, key) = (authority.certificates(), authority.key());
         let (expected, secret) =
@@ -128,7 +128,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text: Vec<u8>, label in "[A-Z ]*") {
+        fn arbitrary_input_does_not_panic(text: Vec<u8>, label in "[A-Z ]*") {
             let _ = read_certificates(&text);
             let begun = [b"-----BEGIN ", label.as_bytes(), b"PRIVATE KEY-----", &text].concat();
             prop_assert!(read_private_key(&begun).is_err());

@@ -12,11 +12,11 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::trust::{check_client, check_signature_12, check_signature_13, clearer};
+use crate::trust::{check_client, check_signature_12, check_signature_13, clearer_error};
 
 /// Verifies server certificates.
 #[derive(Debug)]
-pub struct Servers {
+pub struct ServerVerifier {
     webpki: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
     /// Whether host name verification is disabled.
@@ -24,25 +24,25 @@ pub struct Servers {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Servers {
+impl ServerVerifier {
     /// Creates a verifier that trusts these certificates and those that they signed. Malformed certificates
     /// are ignored.
     ///
     /// # Errors
     /// Fails if there is no usable certificate.
-    pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Servers, VerifierBuilderError> {
+    pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<ServerVerifier, VerifierBuilderError> {
         let provider = Arc::new(default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let webpki = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()?;
-        Ok(Servers { webpki, trusted, any_host: false, algorithms })
+        Ok(ServerVerifier { webpki, trusted, any_host: false, algorithms })
     }
 
     /// Disables host name verification, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
     #[must_use]
-    pub fn of_any_host(self) -> Servers {
-        Servers { any_host: true, ..self }
+    pub fn of_any_host(self) -> ServerVerifier {
+        ServerVerifier { any_host: true, ..self }
     }
 
     fn check_name(&self, shown: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
@@ -60,7 +60,7 @@ impl Servers {
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -78,7 +78,7 @@ impl ServerCertVerifier for Servers {
         if !matches!(refused, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) {
             let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
             if let Err(why) = check_client(shown, &self.trusted, seconds) {
-                return Err(clearer(Some(refused), why));
+                return Err(clearer_error(Some(refused), why));
             }
         }
         self.check_name(shown, name).map(|()| ServerCertVerified::assertion())
@@ -137,13 +137,13 @@ mod tests {
     /// A day in 2026.
     const NOW: u64 = 1_798_000_000;
 
-    fn verify(servers: &Servers, shown: &CertificateDer<'_>, name: &str) -> Result<(), Error> {
+    fn verify(servers: &ServerVerifier, shown: &CertificateDer<'_>, name: &str) -> Result<(), Error> {
         let (name, now) = (name.to_owned().try_into().unwrap(), std::time::Duration::from_secs(NOW));
         servers.verify_server_cert(shown, &[], &name, &[], UnixTime::since_unix_epoch(now)).map(|_| ())
     }
 
-    fn servers(trusted: &[&CertificateDer<'static>]) -> Servers {
-        Servers::new(trusted.iter().copied().cloned().collect()).unwrap()
+    fn servers(trusted: &[&CertificateDer<'static>]) -> ServerVerifier {
+        ServerVerifier::new(trusted.iter().copied().cloned().collect()).unwrap()
     }
 
     /// Creates a self-signed certificate. Those from `openssl req -x509` have the CA flag set.
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_version_1_are_good_for_their_common_name() {
+    fn v1_certificates_match_their_common_name() {
         let all = read_certificates(include_bytes!("tests/version-1.pem")).unwrap();
         let [alice, authority, other] = all.try_into().unwrap();
         verify(&servers(&[&other, &authority]), &alice, "alice").unwrap();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_common_name_counts_where_no_host_is_named() {
+    fn common_name_is_used_without_dns_names() {
         let (key, own) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -13,8 +13,8 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, RootCertStore};
 use time::OffsetDateTime;
 
-use crate::given::read_all;
-use crate::{Authority, Issued, Unusable, check_client, judge};
+use crate::validation::read_all;
+use crate::{Authority, Issued, Unusable, check_client, validate_server_certificate};
 
 /// A day in 2026.
 const NOW: i64 = 1_798_000_000;
@@ -38,7 +38,7 @@ fn at(now: i64) -> UnixTime {
 }
 
 /// Verifies a server certificate for `name` like a client that trusts `authorities`.
-fn visit(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), rustls::Error> {
+fn verify_server(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
     let der = CertificateDer::from_pem_slice(shown.certificate.as_bytes()).unwrap();
@@ -47,7 +47,7 @@ fn visit(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), 
 }
 
 /// Verifies a client certificate like a broker that trusts `authorities`.
-fn admit(authorities: &str, shown: &Issued) -> Result<(), rustls::Error> {
+fn verify_client(authorities: &str, shown: &Issued) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
     let der = CertificateDer::from_pem_slice(shown.certificate.as_bytes()).unwrap();
@@ -55,22 +55,23 @@ fn admit(authorities: &str, shown: &Issued) -> Result<(), rustls::Error> {
 }
 
 #[test]
-fn clients_take_a_broker_by_its_names_alone() {
+fn server_certificate_is_valid_only_for_its_names() {
     let authority = Authority::generate("demo", NOW).unwrap();
     let hosts = names(&["demo-bootstrap", "*.demo.ns.svc", "203.0.113.7", "2001:db8::1"]);
     let shown = authority.sign_server(&hosts, NOW).unwrap();
     for name in ["demo-bootstrap", "demo-0.demo.ns.svc", "203.0.113.7", "2001:db8::1"] {
-        visit(authority.certificates(), &shown, name, NOW).unwrap_or_else(|error| panic!("{name}: {error}"));
+        verify_server(authority.certificates(), &shown, name, NOW)
+            .unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     for name in ["demo", "a.b.demo.ns.svc", "203.0.113.8"] {
-        assert!(visit(authority.certificates(), &shown, name, NOW).is_err(), "{name}");
+        assert!(verify_server(authority.certificates(), &shown, name, NOW).is_err(), "{name}");
     }
     let other = Authority::generate("demo", NOW).unwrap();
     assert!(
-        visit(other.certificates(), &shown, "demo-bootstrap", NOW).is_err(),
+        verify_server(other.certificates(), &shown, "demo-bootstrap", NOW).is_err(),
         "a different CA with the same name is not trusted"
     );
-    let given = judge(&shown.certificate, &shown.key, NOW).unwrap();
+    let given = validate_server_certificate(&shown.certificate, &shown.key, NOW).unwrap();
     assert!(authority.has_signed(&given) && !other.has_signed(&given));
     assert_eq!((given.names, given.validity), (hosts, shown.validity));
     for wrong in ["", "a b", "*", "a.*.b", "a..b", "ü.example"] {
@@ -79,14 +80,17 @@ fn clients_take_a_broker_by_its_names_alone() {
 }
 
 #[test]
-fn a_broker_is_no_user_and_a_user_no_broker() {
+fn server_and_client_certificates_are_not_interchangeable() {
     let authority = Authority::generate("demo", NOW).unwrap();
     let alice = authority.sign_user("alice", NOW).unwrap();
-    admit(authority.certificates(), &alice).unwrap();
+    verify_client(authority.certificates(), &alice).unwrap();
     assert_eq!(read_all(&alice.certificate).unwrap()[0].subject, "CN=alice");
     let broker = authority.sign_server(&names(&["demo"]), NOW).unwrap();
-    assert!(admit(authority.certificates(), &broker).is_err());
-    assert_eq!(judge(&alice.certificate, &alice.key, NOW).unwrap_err(), Unusable::Purpose);
+    assert!(verify_client(authority.certificates(), &broker).is_err());
+    assert_eq!(
+        validate_server_certificate(&alice.certificate, &alice.key, NOW).unwrap_err(),
+        Unusable::Purpose
+    );
 }
 
 #[test]
@@ -100,7 +104,7 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
         (old.sign_server(&names(&["a"]), later).unwrap(), new.sign_server(&names(&["a"]), later).unwrap());
     for trusted in [old.certificates(), new.certificates()] {
         for shown in [&before, &after] {
-            visit(trusted, shown, "a", later).unwrap();
+            verify_server(trusted, shown, "a", later).unwrap();
         }
     }
     // A reloaded CA can be renewed again, which drops the expired certificate.
@@ -108,7 +112,7 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
     let last = read.renew(later + 8 * YEAR).unwrap().unwrap();
     assert_eq!(read_all(last.certificates()).unwrap().len(), 2);
     let shown = last.sign_server(&names(&["a"]), later + 8 * YEAR).unwrap();
-    visit(last.certificates(), &shown, "a", later + 8 * YEAR).unwrap();
+    verify_server(last.certificates(), &shown, "a", later + 8 * YEAR).unwrap();
     let strange = Authority::generate("demo", NOW).unwrap();
     assert!(Authority::read(new.certificates(), strange.key()).is_err());
 }
@@ -116,7 +120,7 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
 /// cert-manager delivers an intermediate CA together with its parent. Here the parent is the newer
 /// certificate.
 #[test]
-fn what_an_authoritys_parents_have_signed_lets_nobody_in() {
+fn certificates_from_a_parent_ca_do_not_authenticate() {
     let authority = |begin: i64| {
         let mut parameters = CertificateParams::default();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -132,26 +136,32 @@ fn what_an_authoritys_parents_have_signed_lets_nobody_in() {
     let company = Authority::read(&root, &company_key.serialize_pem()).unwrap();
     let (alice, others) = (ours.sign_user("alice", NOW).unwrap(), company.sign_user("alice", NOW).unwrap());
     assert_eq!((ours.certificates(), ours.anchors()), (&*chain, &*own));
-    admit(ours.anchors(), &alice).unwrap();
-    assert!(admit(ours.anchors(), &others).is_err());
+    verify_client(ours.anchors(), &alice).unwrap();
+    assert!(verify_client(ours.anchors(), &others).is_err());
     let shown = ours.sign_server(&names(&["demo"]), NOW).unwrap();
-    visit(ours.certificates(), &shown, "demo", NOW).unwrap();
+    verify_server(ours.certificates(), &shown, "demo", NOW).unwrap();
 }
 
 #[test]
-fn what_cannot_be_served_says_why() {
+fn unusable_certificates_report_the_reason() {
     let authority = Authority::generate("demo", NOW).unwrap();
     let shown = authority.sign_server(&names(&["demo"]), NOW).unwrap();
-    let ended = judge(&shown.certificate, &shown.key, NOW + YEAR).unwrap_err();
+    let ended = validate_server_certificate(&shown.certificate, &shown.key, NOW + YEAR).unwrap_err();
     assert!(matches!(ended, Unusable::Ended(..)), "{ended}");
-    assert!(matches!(judge(&shown.certificate, &shown.key, NOW - DAY), Err(Unusable::TooEarly(..))));
-    assert_eq!(judge("", &shown.key, NOW).unwrap_err(), Unusable::Missing);
-    assert_eq!(judge(&shown.key, &shown.key, NOW).unwrap_err(), Unusable::Missing);
-    assert_eq!(judge(&shown.certificate, "", NOW).unwrap_err(), Unusable::Key);
-    assert_eq!(judge(&shown.certificate, authority.key(), NOW).unwrap_err(), Unusable::OtherKey);
+    assert!(matches!(
+        validate_server_certificate(&shown.certificate, &shown.key, NOW - DAY),
+        Err(Unusable::TooEarly(..))
+    ));
+    assert_eq!(validate_server_certificate("", &shown.key, NOW).unwrap_err(), Unusable::Missing);
+    assert_eq!(validate_server_certificate(&shown.key, &shown.key, NOW).unwrap_err(), Unusable::Missing);
+    assert_eq!(validate_server_certificate(&shown.certificate, "", NOW).unwrap_err(), Unusable::Key);
+    assert_eq!(
+        validate_server_certificate(&shown.certificate, authority.key(), NOW).unwrap_err(),
+        Unusable::OtherKey
+    );
     let turned = format!("{}{}", authority.certificates(), shown.certificate);
-    assert_eq!(judge(&turned, &shown.key, NOW).unwrap_err(), Unusable::OtherKey);
-    let late = visit(authority.certificates(), &shown, "demo", NOW + YEAR + 1).unwrap_err();
+    assert_eq!(validate_server_certificate(&turned, &shown.key, NOW).unwrap_err(), Unusable::OtherKey);
+    let late = verify_server(authority.certificates(), &shown, "demo", NOW + YEAR + 1).unwrap_err();
     assert!(matches!(
         late,
         rustls::Error::InvalidCertificate(
@@ -166,7 +176,7 @@ fn what_cannot_be_served_says_why() {
 const OF_VERSION_1: &str = include_str!("tests/version-1.pem");
 
 #[test]
-fn clients_may_have_certificates_of_version_1_and_such_as_are_trusted_themselves() {
+fn v1_and_directly_trusted_client_certificates_are_accepted() {
     let pem =
         |text: &str| CertificateDer::pem_slice_iter(text.as_bytes()).map(Result::unwrap).collect::<Vec<_>>();
     let [alice, authority, other] = pem(OF_VERSION_1).try_into().unwrap();
@@ -198,13 +208,13 @@ proptest! {
         let length = der.len();
         der[at % length] = byte;
         der.truncate(length - (cut % length) / 2);
-        let text = crate::given::pem(&der.into());
-        let _ = judge(&text, &shown.key, NOW);
+        let text = crate::validation::pem(&der.into());
+        let _ = validate_server_certificate(&text, &shown.key, NOW);
         let _ = Authority::read(&text, &shown.key);
     }
 
     #[test]
-    fn any_text_is_judged(chain: String, key: String) {
-        prop_assert!(judge(&chain, &key, NOW).is_err());
+    fn arbitrary_text_is_rejected(chain: String, key: String) {
+        prop_assert!(validate_server_certificate(&chain, &key, NOW).is_err());
     }
 }

@@ -98,7 +98,7 @@ pub fn check_client(
 /// Returns the more helpful of two verification errors. webpki only reports that it cannot parse a v1
 /// certificate, and reports a bad signature when a different CA has the same name.
 #[must_use]
-pub fn clearer(webpki: Option<Error>, own: CertificateError) -> Error {
+pub fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
     match webpki {
         None
         | Some(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature)) => {

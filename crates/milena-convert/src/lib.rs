@@ -35,9 +35,9 @@ use secrets::Secrets;
 use tree::Field;
 
 /// Default name of the KafkaCluster.
-const USUAL_CLUSTER: &str = "kafka-milena";
+const DEFAULT_CLUSTER: &str = "kafka-milena";
 /// Default name of the KafkaMirror.
-const USUAL_MIRROR: &str = "old-kafka";
+const DEFAULT_MIRROR: &str = "old-kafka";
 const MAX_CLUSTER_NAME: usize = 48;
 
 /// An input file.
@@ -122,7 +122,7 @@ pub fn convert(inputs: &[Input], options: &Options) -> Result<Converted, Unreada
     strimzi::convert(&mut conversion, &of_kind(false))?;
     properties::convert(&mut conversion, &of_kind(true));
     if conversion.mirrors.is_empty() && (options.source.is_some() || !client.is_empty()) {
-        conversion.add_mirror_alone()?;
+        conversion.add_mirror_from_options()?;
     }
     let Conversion { secrets, objects, mirrors, .. } = conversion;
     let objects = [secrets.finish(), objects, mirrors].concat();
@@ -154,16 +154,16 @@ impl<'a> Conversion<'a> {
     }
 
     /// Adds a mirror for a source of which only the address is known, such as a managed Kafka service.
-    fn add_mirror_alone(&mut self) -> Result<(), Unreadable> {
+    fn add_mirror_from_options(&mut self) -> Result<(), Unreadable> {
         let of_others = self.objects.iter().find_map(|object| object.pointer("/spec/cluster")?.as_str());
-        let cluster = self.target(of_others.unwrap_or(USUAL_CLUSTER).to_owned(), None);
-        let source = self.told_source(String::new()).unwrap_or_else(|| self.source_at(String::new()));
+        let cluster = self.target(of_others.unwrap_or(DEFAULT_CLUSTER).to_owned(), None);
+        let source = self.source_from_options(String::new()).unwrap_or_else(|| self.source_at(String::new()));
         if source.address.is_empty() {
             return Err(Unreadable(
                 "the source cluster's address is missing: pass --bootstrap-server".to_owned(),
             ));
         }
-        self.add_mirror(USUAL_MIRROR, &cluster, source, Vec::new());
+        self.add_mirror(DEFAULT_MIRROR, &cluster, source, Vec::new());
         Ok(())
     }
 
@@ -173,7 +173,7 @@ impl<'a> Conversion<'a> {
     }
 
     /// Returns the source described by the client config in the options, if there is one.
-    fn told_source(&self, address: String) -> Option<Source> {
+    fn source_from_options(&self, address: String) -> Option<Source> {
         if self.client.is_empty() {
             return None;
         }

@@ -50,7 +50,7 @@ pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
     for (index, listener) in listeners.iter().enumerate() {
         let Listener { field, outside, tls, authentication, configuration, .. } = listener;
         if index >= MAX_LISTENERS {
-            field.leave_part(
+            field.leave_out_part(
                 &listener.name,
                 &format!("a KafkaCluster supports at most {MAX_LISTENERS} listeners"),
             );

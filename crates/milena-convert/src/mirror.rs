@@ -12,8 +12,8 @@ use crate::{
 };
 
 /// Default name of the mirror's user and its Secret, if the input has no suitable user.
-pub const USUAL_LOGIN: &str = "milena-mirror";
-pub const RIGHTS: &str = "docs/migrating.md lists the required ACLs";
+pub const DEFAULT_MIRROR_USER: &str = "milena-mirror";
+pub const ACL_HINT: &str = "docs/migrating.md lists the required ACLs";
 const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// Pairs of Secret keys that a mirror treats as equivalent.
@@ -21,7 +21,7 @@ const SAME_KEYS: &[(&str, &str)] = &[("tls.crt", "user.crt"), ("tls.key", "user.
 
 /// Where a client config entry goes in the output.
 #[derive(Clone, Copy)]
-enum Place {
+enum Destination {
     Address,
     /// `source.config` under this key, if the value is one of the allowed values.
     Word(&'static str, &'static [&'static str]),
@@ -38,32 +38,32 @@ enum Place {
 }
 
 /// The Java client and librdkafka config keys that a mirror supports.
-const CLIENT_SETTINGS: &[(&str, Place)] = &[
-    ("bootstrap.servers metadata.broker.list", Place::Address),
-    ("security.protocol", Place::Word("security.protocol", PROTOCOLS)),
-    ("sasl.mechanism sasl.mechanisms", Place::Word("sasl.mechanism", MECHANISMS)),
+const CLIENT_SETTINGS: &[(&str, Destination)] = &[
+    ("bootstrap.servers metadata.broker.list", Destination::Address),
+    ("security.protocol", Destination::Word("security.protocol", PROTOCOLS)),
+    ("sasl.mechanism sasl.mechanisms", Destination::Word("sasl.mechanism", MECHANISMS)),
     (
         "ssl.endpoint.identification.algorithm sasl.oauthbearer.scope sasl.oauthbearer.extensions",
-        Place::Config,
+        Destination::Config,
     ),
-    ("sasl.jaas.config", Place::Key("sasl.jaas.config")),
-    ("sasl.username", Place::Key("username")),
-    ("sasl.password", Place::Key("password")),
-    ("ssl.truststore.certificates ssl.ca.pem", Place::Key("ca.crt")),
-    ("ssl.keystore.certificate.chain ssl.certificate.pem", Place::Key("tls.crt")),
-    ("ssl.keystore.key ssl.key.pem", Place::Key("tls.key")),
-    ("ssl.truststore.location ssl.ca.location", Place::File(&["ca.crt"])),
-    ("ssl.keystore.location", Place::File(&["tls.crt", "tls.key"])),
-    ("ssl.certificate.location", Place::File(&["tls.crt"])),
-    ("ssl.key.location", Place::File(&["tls.key"])),
+    ("sasl.jaas.config", Destination::Key("sasl.jaas.config")),
+    ("sasl.username", Destination::Key("username")),
+    ("sasl.password", Destination::Key("password")),
+    ("ssl.truststore.certificates ssl.ca.pem", Destination::Key("ca.crt")),
+    ("ssl.keystore.certificate.chain ssl.certificate.pem", Destination::Key("tls.crt")),
+    ("ssl.keystore.key ssl.key.pem", Destination::Key("tls.key")),
+    ("ssl.truststore.location ssl.ca.location", Destination::File(&["ca.crt"])),
+    ("ssl.keystore.location", Destination::File(&["tls.crt", "tls.key"])),
+    ("ssl.certificate.location", Destination::File(&["tls.crt"])),
+    ("ssl.key.location", Destination::File(&["tls.key"])),
     (
         "sasl.oauthbearer.token sasl.oauthbearer.token.endpoint.url sasl.oauthbearer.client.id sasl.oauthbearer.client.secret \
          sasl.oauthbearer.client.credentials.client.id sasl.oauthbearer.client.credentials.client.secret https.ca.pem",
-        Place::Properties,
+        Destination::Properties,
     ),
     (
         "ssl.truststore.type ssl.keystore.type sasl.oauthbearer.method sasl.login.callback.handler.class",
-        Place::Nowhere,
+        Destination::Nowhere,
     ),
 ];
 
@@ -123,40 +123,40 @@ impl Source {
             match place(name) {
                 Some(place) => self.put(name, *field, place, read_file),
                 None if name.starts_with("ssl.") => {
-                    field.leave("only unencrypted PEM certificates and keys are supported")
+                    field.leave_out("only unencrypted PEM certificates and keys are supported")
                 }
-                None => field.leave("not used by a mirror"),
+                None => field.leave_out("not used by a mirror"),
             }
         }
     }
 
-    fn put(&mut self, name: &str, field: Field<'_>, place: Place, read_file: Option<ReadFile>) {
+    fn put(&mut self, name: &str, field: Field<'_>, place: Destination, read_file: Option<ReadFile>) {
         let Some(value) = field.text() else { return };
         if value.contains("${") && value.ends_with(['}', ';']) {
-            return field.leave(
+            return field.leave_out(
                 "config providers (${…}) are not supported: put the literal value in the mirror's Secret",
             );
         }
         match place {
-            Place::Address => value.clone_into(&mut self.address),
-            Place::Word(name, words) => {
+            Destination::Address => value.clone_into(&mut self.address),
+            Destination::Word(name, words) => {
                 self.config.extend(field.one_of(words).map(|word| (name.to_owned(), word.to_owned())))
             }
-            Place::Config => _ = self.config.insert(name.to_owned(), value.to_owned()),
-            Place::Key(key) => _ = self.own.insert(key.to_owned(), value.into()),
-            Place::File(keys) => {
+            Destination::Config => _ = self.config.insert(name.to_owned(), value.to_owned()),
+            Destination::Key(key) => _ = self.own.insert(key.to_owned(), value.into()),
+            Destination::File(keys) => {
                 let is_pem = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).contains("-----BEGIN ");
                 match read_file.and_then(|read| read(value)).filter(is_pem) {
                     Some(pem) => self.own.extend(keys.iter().map(|key| ((*key).to_owned(), pem.clone()))),
-                    None => field.leave(format!(
+                    None => field.leave_out(format!(
                         "not a readable PEM file: store the PEM as {} in a Secret and add that Secret to \
                          source.secrets",
                         keys.join(" and ")
                     )),
                 }
             }
-            Place::Properties => self.add_property(name, value),
-            Place::Nowhere => {}
+            Destination::Properties => self.add_property(name, value),
+            Destination::Nowhere => {}
         }
     }
 
@@ -170,7 +170,7 @@ impl Source {
 /// A Secret's namespace and name, and one of its keys.
 pub type SecretKey<'a> = (Option<&'a str>, &'a str, &'a str);
 
-fn place(name: &str) -> Option<Place> {
+fn place(name: &str) -> Option<Destination> {
     let found = CLIENT_SETTINGS.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
     found.map(|(_, place)| *place)
 }

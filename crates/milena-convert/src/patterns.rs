@@ -26,7 +26,7 @@ fn of_list(field: Field<'_>) -> Vec<String> {
         let mut letters = expression.chars().peekable();
         match alternatives(&mut letters, 0).filter(|_| letters.next().is_none()) {
             Some(found) => patterns.extend(found.into_iter().filter(|pattern| !pattern.is_empty())),
-            None => field.leave_part(
+            None => field.leave_out_part(
                 expression,
                 "mirror patterns support only the wildcard *: list the matching names instead",
             ),

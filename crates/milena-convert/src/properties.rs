@@ -13,7 +13,7 @@ pub const NO_CONNECT: &str =
 pub const SAME_NAMES: &str =
     "topics keep their names and offsets; names are not prefixed with the cluster alias";
 /// Config keys that identify a broker's file although they are not Milena configs.
-const OF_BROKERS: &[&str] =
+const BROKER_ONLY_KEYS: &[&str] =
     &["broker.id", "node.id", "process.roles", "log.dirs", "log.dir", "zookeeper.connect", "listeners"];
 
 /// Converts all properties files. All broker files are assumed to belong to one cluster.
@@ -25,17 +25,17 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
         if has("clusters") {
             mirror_maker::convert(conversion, file);
         } else if has("bootstrap.servers") || has("metadata.broker.list") {
-            file.leave("this is a client config: pass it with --command-config to use it for the mirror");
+            file.leave_out("this is a client config: pass it with --command-config to use it for the mirror");
         } else if is_controller {
-            file.leave("this is a controller config, and Milena has no controller nodes");
+            file.leave_out("this is a controller config, and Milena has no controller nodes");
         } else if file
             .entries()
             .iter()
-            .any(|(name, _)| OF_BROKERS.contains(name) || broker_setting(name).is_some())
+            .any(|(name, _)| BROKER_ONLY_KEYS.contains(name) || broker_setting(name).is_some())
         {
             brokers.push(file);
         } else {
-            file.leave(
+            file.leave_out(
                 "this file contains neither Kubernetes resources nor a broker or MirrorMaker 2 config",
             );
         }

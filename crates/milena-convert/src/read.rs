@@ -75,7 +75,7 @@ fn map(line: usize, fields: Vec<(String, Node)>) -> Node {
     for (name, node) in fields.iter().rev() {
         let counts: &Node = last.entry(name.as_str()).or_insert(node);
         if !std::ptr::eq(counts, node) {
-            Field::of(node).leave(format!("overridden by a duplicate key on line {}", counts.line));
+            Field::of(node).leave_out(format!("overridden by a duplicate key on line {}", counts.line));
         }
     }
     Node::new(line, Content::Map(fields))

@@ -16,7 +16,7 @@ use crate::{
 pub type Data = BTreeMap<String, Vec<u8>>;
 
 /// A Secret from the input.
-pub struct Given<'a> {
+pub struct InputSecret<'a> {
     pub field: Field<'a>,
     pub namespace: Option<&'a str>,
     pub data: Data,
@@ -24,7 +24,7 @@ pub struct Given<'a> {
 
 #[derive(Default)]
 pub struct Secrets<'a> {
-    given: BTreeMap<&'a str, Vec<Given<'a>>>,
+    given: BTreeMap<&'a str, Vec<InputSecret<'a>>>,
     printed: BTreeMap<(Option<&'a str>, String), Value>,
 }
 
@@ -35,23 +35,22 @@ impl<'a> Secrets<'a> {
             let letters: String = value.peek().unwrap_or_default().split_ascii_whitespace().collect();
             match BASE64_STANDARD.decode(letters) {
                 Ok(bytes) => _ = data.insert(key.to_owned(), bytes),
-                Err(_) => {
-                    field.leave(format!("data.{key} is not valid base64; plain text belongs in stringData"))
-                }
+                Err(_) => field
+                    .leave_out(format!("data.{key} is not valid base64; plain text belongs in stringData")),
             }
         }
         let texts = field.get("stringData").entries().into_iter();
         data.extend(texts.filter_map(|(key, value)| Some((key.to_owned(), value.peek()?.into()))));
         if !field.is_left_out() {
-            self.given.entry(name).or_default().push(Given { field, namespace, data });
+            self.given.entry(name).or_default().push(InputSecret { field, namespace, data });
         }
     }
 
     /// Returns the named Secret if it has these keys, and marks it as used. A missing namespace matches any
     /// namespace, because files often omit it.
-    pub fn take(&self, namespace: Option<&str>, name: &str, keys: &[&str]) -> Option<&Given<'a>> {
+    pub fn take(&self, namespace: Option<&str>, name: &str, keys: &[&str]) -> Option<&InputSecret<'a>> {
         let is_there =
-            |given: &&Given<'_>| given.namespace.zip(namespace).is_none_or(|(one, other)| one == other);
+            |given: &&InputSecret<'_>| given.namespace.zip(namespace).is_none_or(|(one, other)| one == other);
         let found = self.given.get(name)?.iter().find(is_there)?;
         keys.iter()
             .all(|key| found.data.get(*key).is_some_and(|bytes| !bytes.is_empty()))
@@ -59,7 +58,7 @@ impl<'a> Secrets<'a> {
             .inspect(|found| found.field.take())
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &Given<'a>> {
+    pub fn all(&self) -> impl Iterator<Item = &InputSecret<'a>> {
         self.given.values().flatten()
     }
 
@@ -102,7 +101,7 @@ impl<'a> Secrets<'a> {
     /// Returns the output Secrets, and reports unused input Secrets as dropped.
     pub fn finish(self) -> Vec<Value> {
         for given in self.all().filter(|given| !given.field.is_taken()) {
-            given.field.leave("not used by any converted resource");
+            given.field.leave_out("not used by any converted resource");
         }
         self.printed.into_values().collect()
     }

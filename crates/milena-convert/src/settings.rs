@@ -66,7 +66,7 @@ pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
                     field.remark(format!("replaced by {}", new.join(" and ")));
                     config.entry(*name).or_insert(value);
                 }
-                (Err(why), _) => field.leave(why),
+                (Err(why), _) => field.leave_out(why),
             }
         }
     }
@@ -76,7 +76,7 @@ pub fn convert(fields: Vec<(&str, Field<'_>)>, table: Table) -> Value {
     {
         config.remove("max.compaction.lag.ms");
         let field = fields.iter().find(|(name, _)| *name == "max.compaction.lag.ms");
-        field.inspect(|(_, field)| field.leave("must not be less than min.compaction.lag.ms"));
+        field.inspect(|(_, field)| field.leave_out("must not be less than min.compaction.lag.ms"));
     }
     config.into()
 }

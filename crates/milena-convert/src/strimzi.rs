@@ -12,13 +12,13 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value};
 
-pub use brokers::GUESSED_SIZE;
-
 use crate::{
     Conversion, Unreadable,
     objects::{Target, cluster_name, set},
     tree::Field,
 };
+
+pub use brokers::GUESSED_SIZE;
 
 const KINDS: &[&str] = &[
     "Kafka",
@@ -52,7 +52,7 @@ const WRITTEN_METADATA: &[&str] = &[
 ];
 /// Prefixes of the labels and annotations by which tools track a resource. If they were copied, the tools
 /// would claim the new resource.
-const MARKS_OF_TOOLS: &[&str] = &[
+const TRACKING_PREFIXES: &[&str] = &[
     "kubectl.kubernetes.io/",
     "meta.helm.sh/",
     "helm.sh/chart",
@@ -81,10 +81,10 @@ impl<'a> Object<'a> {
     fn own_metadata(&self, part: &str) -> Vec<(&'a str, Field<'a>)> {
         let mut all = self.field.get("metadata").get(part).entries();
         all.retain(|(name, field)| {
-            if MARKS_OF_TOOLS.iter().any(|begin| name.starts_with(begin)) {
+            if TRACKING_PREFIXES.iter().any(|begin| name.starts_with(begin)) {
                 field.take();
             } else if name.starts_with("strimzi.io/") {
-                field.leave("specific to the Strimzi operator");
+                field.leave_out("specific to the Strimzi operator");
             }
             !field.is_taken() && !field.is_left_out()
         });
@@ -103,9 +103,9 @@ impl<'a> Object<'a> {
         ours
     }
 
-    fn leave_metadata(&self, why: &str) {
+    fn leave_out_metadata(&self, why: &str) {
         let all = ["labels", "annotations"].into_iter().flat_map(|part| self.own_metadata(part));
-        all.for_each(|(_, field)| field.leave(why));
+        all.for_each(|(_, field)| field.leave_out(why));
     }
 
     /// Returns the value of the `strimzi.io/cluster` label.
@@ -127,7 +127,7 @@ impl<'a> Object<'a> {
 
 /// Converts the resources of all files.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Result<(), Unreadable> {
-    let objects = sort_out(conversion, documents);
+    let objects = collect_resources(conversion, documents);
     let of_kind = |kind: &str| objects.iter().filter(|object| object.kind == kind).collect::<Vec<_>>();
     let kafkas = of_kind("Kafka");
     if kafkas.len() > 1
@@ -142,7 +142,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
         )));
     }
     for pool in of_kind("KafkaNodePool").into_iter().filter(|pool| pool.kafka(&kafkas).is_none()) {
-        pool.field.leave("its Kafka resource is not in the input");
+        pool.field.leave_out("its Kafka resource is not in the input");
     }
     let mut targets: Vec<Target<'a>> = Vec::new();
     for (place, kafka) in kafkas.iter().enumerate() {
@@ -176,7 +176,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
             _ if topics.insert((target.name.clone(), target.namespace, topic::topic_name(member))) => {
                 topic::convert(member, &target)
             }
-            _ => member.field.refuse("an earlier KafkaTopic defines the same topic"),
+            _ => member.field.reject("an earlier KafkaTopic defines the same topic"),
         };
         let is_new = |ours: &Value| {
             names.insert((
@@ -188,7 +188,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
         conversion.objects.extend(
             converted
                 .filter(is_new)
-                .or_else(|| member.field.refuse("an earlier resource converts to the same name")),
+                .or_else(|| member.field.reject("an earlier resource converts to the same name")),
         );
     }
     connect::convert(conversion, &of_kind("KafkaConnect"), &of_kind("KafkaConnector"));
@@ -211,18 +211,18 @@ fn target_without_kafka<'a>(
         }
         (Some(name), _) => Some(conversion.target(name, member.namespace)),
         (None, Some(name)) => Some(conversion.target(name.clone(), member.namespace)),
-        (None, None) => member.field.refuse("the strimzi.io/cluster label is missing: pass --cluster"),
+        (None, None) => member.field.reject("the strimzi.io/cluster label is missing: pass --cluster"),
     }
 }
 
 /// Returns the convertible Strimzi resources. Secrets are stored in `conversion`, and everything else is
 /// dropped.
-fn sort_out<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec<Object<'a>> {
+fn collect_resources<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec<Object<'a>> {
     let (mut objects, mut seen) = (Vec::new(), HashSet::new());
     for field in documents.iter().copied() {
         let metadata = field.get("metadata");
         let (Some(version), Some(kind)) = (field.get("apiVersion").text(), field.get("kind").text()) else {
-            field.leave("not a Kubernetes resource: apiVersion or kind is missing");
+            field.leave_out("not a Kubernetes resource: apiVersion or kind is missing");
             continue;
         };
         let is_strimzis = version.starts_with("kafka.strimzi.io/");
@@ -236,16 +236,16 @@ fn sort_out<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> Vec
                     KINDS.join(", ")
                 )
             };
-            field.leave(other.map_or_else(usual, |(_, why)| (*why).to_owned()));
+            field.leave_out(other.map_or_else(usual, |(_, why)| (*why).to_owned()));
             continue;
         }
         let namespace = metadata.get("namespace").text_up_to(63);
         let Some(name) = metadata.get("name").text_up_to(253) else {
-            field.leave("metadata.name is missing");
+            field.leave_out("metadata.name is missing");
             continue;
         };
         if !seen.insert((kind, namespace, name)) {
-            field.leave("an earlier resource has the same kind and name");
+            field.leave_out("an earlier resource has the same kind and name");
             continue;
         }
         field.get("status").take();

@@ -119,7 +119,7 @@ impl<'a> Field<'a> {
                 self.mark(Visit::Opened);
                 items.iter().map(Field::of).filter(|item| item.is_given()).collect()
             }
-            _ => self.refuse("expected a list").unwrap_or_default(),
+            _ => self.reject("expected a list").unwrap_or_default(),
         }
     }
 
@@ -133,13 +133,13 @@ impl<'a> Field<'a> {
 
     pub fn text(self) -> Option<&'a str> {
         self.take();
-        self.peek().or_else(|| self.refuse("expected a string"))
+        self.peek().or_else(|| self.reject("expected a string"))
     }
 
     /// Returns the text if it is not empty and has at most `longest` bytes, the limit in the CRD.
     pub fn text_up_to(self, longest: usize) -> Option<&'a str> {
         let text = self.text().filter(|text| !text.is_empty())?;
-        if text.len() <= longest { Some(text) } else { self.refuse(format!("longer than {longest} bytes")) }
+        if text.len() <= longest { Some(text) } else { self.reject(format!("longer than {longest} bytes")) }
     }
 
     pub fn texts(self) -> Vec<&'a str> {
@@ -154,28 +154,28 @@ impl<'a> Field<'a> {
             Content::Scalar(Value::String(text), _) => Some(text.clone()),
             Content::Scalar(value, _) => Some(value.to_string()),
             Content::List(_) => Some(self.texts().join(",")),
-            Content::Map(_) => self.refuse("expected a string or a number"),
+            Content::Map(_) => self.reject("expected a string or a number"),
         }
     }
 
     pub fn number(self, range: RangeInclusive<i64>) -> Option<i64> {
         let number = self.setting()?.trim().parse().ok().filter(|number| range.contains(number));
         number.or_else(|| match range.into_inner() {
-            (least, i64::MAX) => self.refuse(format!("expected an integer of at least {least}")),
-            (least, most) => self.refuse(format!("expected an integer from {least} to {most}")),
+            (least, i64::MAX) => self.reject(format!("expected an integer of at least {least}")),
+            (least, most) => self.reject(format!("expected an integer from {least} to {most}")),
         })
     }
 
     pub fn flag(self) -> Option<bool> {
         let flag = self.setting()?.trim().to_ascii_lowercase().parse().ok();
-        flag.or_else(|| self.refuse("expected true or false"))
+        flag.or_else(|| self.reject("expected true or false"))
     }
 
     /// Returns the entry of `words` that equals the text, ignoring case.
     pub fn one_of(self, words: &[&'static str]) -> Option<&'static str> {
         let text = self.text()?;
         let found = words.iter().find(|word| word.eq_ignore_ascii_case(text.trim()));
-        found.copied().or_else(|| self.refuse(format!("expected one of {}", words.join(", "))))
+        found.copied().or_else(|| self.reject(format!("expected one of {}", words.join(", "))))
     }
 
     /// Returns the whole subtree, for standard Kubernetes types that need no conversion.
@@ -195,20 +195,20 @@ impl<'a> Field<'a> {
     }
 
     /// Drops the field. Only the first reason is kept.
-    pub fn leave(self, why: impl Into<String>) {
+    pub fn leave_out(self, why: impl Into<String>) {
         if let Some(node) = self.0 {
             node.left_out.get_or_init(|| why.into());
         }
     }
 
     /// Drops the field and returns `None`.
-    pub fn refuse<T>(self, why: impl Into<String>) -> Option<T> {
-        self.leave(why);
+    pub fn reject<T>(self, why: impl Into<String>) -> Option<T> {
+        self.leave_out(why);
         None
     }
 
     /// Reports that one part of the field's value is dropped.
-    pub fn leave_part(self, part: &str, why: &str) {
+    pub fn leave_out_part(self, part: &str, why: &str) {
         self.add_remark((true, format!("{part}: {why}")));
     }
 
@@ -238,7 +238,7 @@ impl<'a> Field<'a> {
                 self.mark(Visit::Opened);
                 fields
             }
-            _ => self.refuse("expected a mapping").unwrap_or_default(),
+            _ => self.reject("expected a mapping").unwrap_or_default(),
         }
     }
 }

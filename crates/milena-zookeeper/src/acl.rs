@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Permission bits.
-pub mod may {
+pub mod perms {
     /// Read the node's data and list its children.
     pub const READ: i32 = 1;
     /// Write the node's data.
@@ -70,7 +70,7 @@ pub const MAX_IDENTITIES: usize = 32;
 
 /// Returns the ACL that grants everything to everyone, which Kafka's tools and most clients use.
 pub fn open() -> Vec<Acl> {
-    vec![Acl { permissions: may::ALL, id: Id { scheme: "world".to_owned(), id: "anyone".to_owned() } }]
+    vec![Acl { permissions: perms::ALL, id: Id { scheme: "world".to_owned(), id: "anyone".to_owned() } }]
 }
 
 /// Returns the identity for the credentials `user:password`.
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_is_zookeepers() {
+    fn digest_matches_zookeeper() {
         // org.apache.zookeeper.server.auth.DigestAuthenticationProvider super:test
         let id = identify("digest", b"super:test").unwrap();
         assert_eq!(id.id, "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
@@ -149,18 +149,18 @@ mod tests {
     }
 
     #[test]
-    fn who_made_a_node_for_itself_alone_may_read_it() {
+    fn auth_acl_grants_access_only_to_the_creator() {
         let (me, other) = (identify("digest", b"me:1").unwrap(), identify("digest", b"other:1").unwrap());
-        let own = Acl { permissions: may::ALL, id: Id { scheme: "auth".to_owned(), id: String::new() } };
+        let own = Acl { permissions: perms::ALL, id: Id { scheme: "auth".to_owned(), id: String::new() } };
         let list = resolve(vec![own.clone(), own.clone()], std::slice::from_ref(&me)).unwrap();
         assert_eq!(list.len(), 1);
-        assert_eq!(check(&list, &[me], may::READ), Ok(()));
-        assert_eq!(check(&list, &[other], may::READ), Err(Code::NoAuth));
-        assert_eq!(check(&list, &[], may::READ), Err(Code::NoAuth));
+        assert_eq!(check(&list, &[me], perms::READ), Ok(()));
+        assert_eq!(check(&list, &[other], perms::READ), Err(Code::NoAuth));
+        assert_eq!(check(&list, &[], perms::READ), Err(Code::NoAuth));
         assert_eq!(
             (resolve(vec![own], &[]), resolve(vec![], &[])),
             (Err(Code::InvalidAcl), Err(Code::InvalidAcl))
         );
-        assert_eq!(check(&open(), &[], may::DELETE), Ok(()));
+        assert_eq!(check(&open(), &[], perms::DELETE), Ok(()));
     }
 }

@@ -93,7 +93,7 @@ pub struct PartitionState {
 /// A change that a client requests by writing to one of Kafka's nodes. The response waits until the cluster
 /// accepts or rejects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum ClusterChange {
     /// Creates a topic with this assignment and config.
     CreateTopic(String, Assignment, Config),
     /// Adds partitions to a topic. The assignment lists both existing and new partitions.

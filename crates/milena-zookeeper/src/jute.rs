@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn fields_round_trip() {
         let mut frame = Frame::new();
         frame.int(-5).long(1 << 40).bool(true).text("/a").buffer(None).list(&["b", "c"], |frame, text| {
             frame.text(text);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_cannot_be_are_refused() {
+    fn invalid_lengths_are_rejected() {
         for length in [-2_i32, 5, i32::MAX] {
             let bytes = [&length.to_be_bytes()[..], b"abcd"].concat();
             assert_eq!(Reader::new(&bytes).buffer(), Err(Malformed), "{length}");

@@ -11,6 +11,7 @@
 mod acl;
 mod cluster;
 mod error;
+mod four_letter_words;
 mod jute;
 mod path;
 mod reply;
@@ -21,19 +22,28 @@ mod stat;
 mod tree;
 mod view;
 mod watches;
-mod wishes;
-mod words;
+mod writes;
 
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Assignment, Broker, Client, Cluster, Config, Endpoint, Partition, PartitionState, Wish};
+pub use cluster::{
+    Assignment, Broker, Client, Cluster, ClusterChange, Config, Endpoint, Partition, PartitionState,
+};
 pub use error::Code;
 pub use jute::Malformed;
 pub use request::PING;
-pub use server::{Asked, Now, Output, Server};
+pub use server::{Now, Output, PendingRequest, Server};
 pub use tree::Limits;
 pub use watches::ConnectionId;
 
 /// Maximum size of a client frame in bytes: ZooKeeper's default for `jute.maxbuffer`.
 pub const MAX_FRAME: usize = 0xf_ffff;
+
+/// Former name of [`ClusterChange`].
+#[deprecated(note = "renamed to `ClusterChange`")]
+pub type Wish = ClusterChange;
+
+/// Former name of [`PendingRequest`].
+#[deprecated(note = "renamed to `PendingRequest`")]
+pub type Asked = PendingRequest;

@@ -36,18 +36,18 @@ impl<'a> Connect<'a> {
 
 /// A request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct RequestHeader {
     /// The client's correlation ID.
     pub xid: i32,
     /// The request type (`ZooDefs.OpCode`).
     pub kind: i32,
 }
 
-impl Head {
+impl RequestHeader {
     /// Decodes the header, and returns it with the request body.
-    pub fn read(frame: &[u8]) -> Result<(Head, &[u8]), Malformed> {
+    pub fn read(frame: &[u8]) -> Result<(RequestHeader, &[u8]), Malformed> {
         let mut reader = Reader::new(frame);
-        let head = Head { xid: reader.int()?, kind: reader.int()? };
+        let head = RequestHeader { xid: reader.int()?, kind: reader.int()? };
         Ok((head, reader.rest()))
     }
 }

@@ -13,17 +13,17 @@ use bytes::Bytes;
 
 use crate::{
     acl::{self, Id},
-    cluster::{Client, Cluster, Wish},
+    cluster::{Client, Cluster, ClusterChange},
     error::Code,
     jute::Malformed,
     reply::{self, Reply},
-    request::{Connect, Head, Request},
+    request::{Connect, Request, RequestHeader},
     sessions::Sessions,
     tree::{Change, Event, Limits, Tree},
-    watches::{ConnectionId, Of, Watches},
-    wishes::Drafts,
+    watches::{ConnectionId, WatchKind, Watches},
+    writes::PendingConfigs,
 };
-use requests::{Asker, Next, written};
+use requests::{Outcome, Requester, written};
 
 /// Unix time of 2020-01-01. The first zxid is derived from the start time in seconds since this epoch, so
 /// that it fits into an `i64`.
@@ -49,19 +49,19 @@ pub enum Output {
 
 /// A request whose response waits until the cluster accepts or rejects a change.
 #[derive(Debug)]
-pub struct Asked {
+pub struct PendingRequest {
     /// The requested change.
-    pub wish: Wish,
+    pub wish: ClusterChange,
     connection: ConnectionId,
     xid: i32,
     path: String,
-    wants: Wants,
+    wants: ResponseKind,
     since: Duration,
 }
 
 /// The content of the response to a write.
 #[derive(Clone, Copy, Debug)]
-enum Wants {
+enum ResponseKind {
     Path,
     PathAndStat,
     Stat,
@@ -101,8 +101,8 @@ pub struct Server<C> {
     pub(crate) zxid: i64,
     cluster: C,
     /// The zxid of the latest change to the cluster metadata.
-    pictured: i64,
-    drafts: Drafts,
+    metadata_zxid: i64,
+    drafts: PendingConfigs,
     /// Number of config change notifications that clients have created.
     notices: i32,
     /// The zxid and the Unix time in milliseconds at startup.
@@ -128,8 +128,8 @@ impl<C: Cluster> Server<C> {
             counts: Counts::default(),
             zxid,
             cluster,
-            pictured: zxid,
-            drafts: Drafts::default(),
+            metadata_zxid: zxid,
+            drafts: PendingConfigs::default(),
             notices: 0,
             first: (zxid, now.unix_ms),
             limits,
@@ -192,13 +192,13 @@ impl<C: Cluster> Server<C> {
         connection: ConnectionId,
         frame: &[u8],
         now: Now,
-    ) -> Result<Option<Asked>, Malformed> {
-        let (head, body) = Head::read(frame)?;
+    ) -> Result<Option<PendingRequest>, Malformed> {
+        let (head, body) = RequestHeader::read(frame)?;
         let Some(client) = self.connections.get_mut(&connection) else { return Ok(None) };
         client.received += 1;
         self.counts.received += 1;
         let (session, ends, names) = (client.session, client.ends, client.names.clone());
-        let asker = Asker { connection, session, ends, names };
+        let requester = Requester { connection, session, ends, names };
         self.sessions.touch(session, now.uptime);
         let request = match Request::read(head.kind, body) {
             Ok(request) => request,
@@ -213,12 +213,12 @@ impl<C: Cluster> Server<C> {
             Request::Auth { scheme, .. } => *scheme != "digest",
             _ => false,
         };
-        match self.handle(&asker, request, now) {
-            Ok(Next::Wait(wish, wants)) => {
+        match self.handle(&requester, request, now) {
+            Ok(Outcome::Wait(wish, wants)) => {
                 let (xid, since) = (head.xid, now.uptime);
-                return Ok(Some(Asked { wish, connection, xid, path, wants, since }));
+                return Ok(Some(PendingRequest { wish, connection, xid, path, wants, since }));
             }
-            Ok(Next::Reply(reply)) => self.reply(connection, head.xid, &Ok(reply)),
+            Ok(Outcome::Reply(reply)) => self.reply(connection, head.xid, &Ok(reply)),
             Err(code) => self.reply(connection, head.xid, &Err(code)),
         }
         self.counts.answers = self.counts.answers.saturating_add(1);
@@ -231,20 +231,20 @@ impl<C: Cluster> Server<C> {
 
     /// Completes a pending request. On success, the server's metadata snapshot must already include the
     /// change.
-    pub fn answer(&mut self, asked: Asked, outcome: Result<(), Code>, now: Now) {
+    pub fn answer(&mut self, asked: PendingRequest, outcome: Result<(), Code>, now: Now) {
         let waited = now.uptime.saturating_sub(asked.since);
         self.counts.answers = self.counts.answers.saturating_add(1);
         self.counts.waited = self.counts.waited.saturating_add(waited);
         self.counts.slowest = self.counts.slowest.max(waited);
-        if let Wish::CreateTopic(name, ..) = &asked.wish {
+        if let ClusterChange::CreateTopic(name, ..) = &asked.wish {
             self.drafts.forget(name);
         }
         let Some(ends) = self.connections.get(&asked.connection).map(|client| client.ends) else { return };
         let stat = || self.node(&asked.path, &ends).map(|(_, stat)| stat).unwrap_or_default();
         let reply = match asked.wants {
-            Wants::Path => Reply::Path(Arc::from(asked.path.as_str()), None),
-            Wants::PathAndStat => Reply::Path(Arc::from(asked.path.as_str()), Some(stat())),
-            Wants::Stat => Reply::Stat(stat()),
+            ResponseKind::Path => Reply::Path(Arc::from(asked.path.as_str()), None),
+            ResponseKind::PathAndStat => Reply::Path(Arc::from(asked.path.as_str()), Some(stat())),
+            ResponseKind::Stat => Reply::Stat(stat()),
         };
         self.reply(asked.connection, asked.xid, &outcome.map(|()| reply));
     }
@@ -264,15 +264,15 @@ impl<C: Cluster> Server<C> {
     pub fn show(&mut self, cluster: C, topics: &BTreeSet<&str>) {
         let before = std::mem::replace(&mut self.cluster, cluster);
         self.zxid += 1;
-        self.pictured = self.zxid;
+        self.metadata_zxid = self.zxid;
         if self.watches.is_empty() {
             return;
         }
         let came_or_went =
             topics.iter().any(|topic| before.has_topic(topic) != self.cluster.has_topic(topic));
         if came_or_went {
-            self.tell("/brokers/topics", Event::Children);
-            self.tell("/config/topics", Event::Children);
+            self.notify_watchers("/brokers/topics", Event::Children);
+            self.notify_watchers("/config/topics", Event::Children);
         }
         let of_topics = topics
             .iter()
@@ -280,7 +280,7 @@ impl<C: Cluster> Server<C> {
         let others = ["/brokers/ids", "/controller", "/config/brokers"].map(str::to_owned);
         for path in of_topics.chain(others).flat_map(|path| self.watches.under(&path)).collect::<Vec<_>>() {
             for event in self.differences(&before, &path) {
-                self.tell(&path, event);
+                self.notify_watchers(&path, event);
             }
         }
     }
@@ -317,60 +317,60 @@ impl<C: Cluster> Server<C> {
         let ended = self.sessions.end(session)?;
         self.zxid += 1;
         self.tree.end_session(session, self.zxid);
-        self.tell_all();
+        self.commit_and_notify();
         ended.connection
     }
 
-    fn watch(&mut self, asker: &Asker, wants: bool, path: &str, of: Of) -> Result<(), Code> {
+    fn watch(&mut self, requester: &Requester, wants: bool, path: &str, of: WatchKind) -> Result<(), Code> {
         if wants {
-            self.make_room()?;
-            self.watches.add(asker.connection, path, of);
+            self.check_byte_limit()?;
+            self.watches.add(requester.connection, path, of);
         }
         Ok(())
     }
 
     /// Checks the byte limit, which nodes and watches share.
-    fn make_room(&self) -> Result<(), Code> {
+    fn check_byte_limit(&self) -> Result<(), Code> {
         let used = self.tree.bytes().saturating_add(self.watches.bytes());
         if used > self.limits.bytes { Err(Code::SystemError) } else { Ok(()) }
     }
 
     /// Restores a client's watches after a reconnect. A watch whose node changed in the meantime triggers
     /// immediately.
-    fn watch_again(
+    fn restore_watches(
         &mut self,
-        asker: &Asker,
+        requester: &Requester,
         since: i64,
         (data, missing, children): (Vec<&str>, Vec<&str>, Vec<&str>),
     ) -> Result<(), Code> {
-        let data = data.into_iter().map(|path| (path, Of::Data, true));
-        let missing = missing.into_iter().map(|path| (path, Of::Data, false));
-        let children = children.into_iter().map(|path| (path, Of::Children, true));
+        let data = data.into_iter().map(|path| (path, WatchKind::Data, true));
+        let missing = missing.into_iter().map(|path| (path, WatchKind::Data, false));
+        let children = children.into_iter().map(|path| (path, WatchKind::Children, true));
         for (path, of, was_there) in data.chain(missing).chain(children) {
-            let stat = self.node(path, &asker.ends).map(|(_, stat)| stat);
+            let stat = self.node(path, &requester.ends).map(|(_, stat)| stat);
             let happened = match (stat, of) {
                 (Some(_), _) if !was_there => Some(Event::Created),
                 (None, _) if was_there => Some(Event::Deleted),
-                (Some(stat), Of::Data) if stat.modified > since => Some(Event::Changed),
-                (Some(stat), Of::Children) if stat.children_modified > since => Some(Event::Children),
+                (Some(stat), WatchKind::Data) if stat.modified > since => Some(Event::Changed),
+                (Some(stat), WatchKind::Children) if stat.children_modified > since => Some(Event::Children),
                 _ => None,
             };
             match happened {
-                Some(event) => self.send(asker.connection, reply::event(path, event)),
-                None => self.watch(asker, true, path, of)?,
+                Some(event) => self.send(requester.connection, reply::event(path, event)),
+                None => self.watch(requester, true, path, of)?,
             }
         }
         Ok(())
     }
 
     /// Commits the pending changes to client-created nodes and triggers their watches.
-    fn tell_all(&mut self) {
+    fn commit_and_notify(&mut self) {
         for (path, event) in self.tree.commit() {
-            self.tell(&path, event);
+            self.notify_watchers(&path, event);
         }
     }
 
-    fn tell(&mut self, path: &str, event: Event) {
+    fn notify_watchers(&mut self, path: &str, event: Event) {
         for connection in self.watches.take(path, event) {
             self.send(connection, reply::event(path, event));
         }

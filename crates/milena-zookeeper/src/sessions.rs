@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_session_ends() {
+    fn idle_session_expires() {
         let at = Duration::from_secs;
         let mut sessions = Sessions::new(1_800_000_000_000, 2);
         let first = sessions.begin(10_000, [1; 16], at(0)).unwrap();

@@ -7,10 +7,10 @@ use std::{collections::BTreeSet, time::Duration};
 use proptest::prelude::*;
 
 use crate::{
-    Assignment, Code, Config, Wish,
+    Assignment, ClusterChange, Code, Config,
     jute::{Frame, Reader},
 };
-use support::{Desk, Fake, Heard, create, partition};
+use support::{Fake, Harness, Received, create, partition};
 
 const NEW: (i64, [u8; 16]) = (0, [0; 16]);
 const CREATED: i32 = 1;
@@ -18,8 +18,8 @@ const DELETED: i32 = 2;
 const CHANGED: i32 = 3;
 const CHILDREN: i32 = 4;
 
-fn event(kind: i32, path: &str) -> Heard {
-    Heard::Event(kind, path.to_owned())
+fn event(kind: i32, path: &str) -> Received {
+    Received::Event(kind, path.to_owned())
 }
 
 fn two_brokers() -> Fake {
@@ -29,79 +29,82 @@ fn two_brokers() -> Fake {
 }
 
 #[test]
-fn what_goes_with_a_session_goes_when_it_ends() {
-    let mut desk = Desk::new(Fake::default());
-    let first = desk.connect(1, NEW);
-    desk.connect(2, NEW);
-    desk.create(1, "/lock", 0).unwrap();
-    assert_eq!(desk.create(1, "/lock/n-", 3).unwrap(), "/lock/n-0000000000");
-    assert_eq!(desk.children(2, "/lock", true).unwrap(), ["n-0000000000"]);
-    assert_eq!(desk.data(2, "/lock/n-0000000000", true).unwrap(), "data");
+fn ephemeral_nodes_are_deleted_when_the_session_ends() {
+    let mut harness = Harness::new(Fake::default());
+    let first = harness.connect(1, NEW);
+    harness.connect(2, NEW);
+    harness.create(1, "/lock", 0).unwrap();
+    assert_eq!(harness.create(1, "/lock/n-", 3).unwrap(), "/lock/n-0000000000");
+    assert_eq!(harness.children(2, "/lock", true).unwrap(), ["n-0000000000"]);
+    assert_eq!(harness.data(2, "/lock/n-0000000000", true).unwrap(), "data");
     // A disconnect does not end the session.
-    desk.server.disconnected(1);
-    desk.now = Duration::from_secs(9);
-    desk.server.expire(desk.time());
-    assert_eq!(desk.heard(2), []);
-    assert_eq!(desk.connect(3, first), first);
-    assert_eq!(desk.connect(4, (first.0, [9; 16])), NEW, "a wrong password");
-    desk.now = Duration::from_secs(12);
-    desk.children(2, "/", false).unwrap();
-    desk.now = Duration::from_secs(19);
-    desk.server.expire(desk.time());
-    assert_eq!(desk.heard(2), [event(DELETED, "/lock/n-0000000000"), event(CHILDREN, "/lock")]);
-    assert_eq!(desk.heard(3), [Heard::Closed]);
-    assert_eq!(desk.connect(5, first), NEW, "the session has expired");
-    assert_eq!(desk.ask(2, -11, |_| ()), Ok(vec![]));
-    assert_eq!(desk.heard(2), [Heard::Closed]);
+    harness.server.disconnected(1);
+    harness.now = Duration::from_secs(9);
+    harness.server.expire(harness.time());
+    assert_eq!(harness.heard(2), []);
+    assert_eq!(harness.connect(3, first), first);
+    assert_eq!(harness.connect(4, (first.0, [9; 16])), NEW, "a wrong password");
+    harness.now = Duration::from_secs(12);
+    harness.children(2, "/", false).unwrap();
+    harness.now = Duration::from_secs(19);
+    harness.server.expire(harness.time());
+    assert_eq!(harness.heard(2), [event(DELETED, "/lock/n-0000000000"), event(CHILDREN, "/lock")]);
+    assert_eq!(harness.heard(3), [Received::Closed]);
+    assert_eq!(harness.connect(5, first), NEW, "the session has expired");
+    assert_eq!(harness.ask(2, -11, |_| ()), Ok(vec![]));
+    assert_eq!(harness.heard(2), [Received::Closed]);
 }
 
 #[test]
 fn a_session_moves_to_its_new_connection() {
-    let mut desk = Desk::new(two_brokers());
-    let session = desk.connect(1, NEW);
-    desk.create(1, "/a", 0).unwrap();
-    desk.data(1, "/a", true).unwrap();
-    let seen = desk.server.zxid;
-    assert_eq!(desk.connect(2, session), session);
-    assert_eq!(desk.heard(1), [Heard::Closed]);
-    desk.ask(2, 5, |frame| {
-        frame.text("/a").buffer(None).int(-1);
-    })
-    .unwrap();
-    assert_eq!(desk.heard(2), [], "watches belong to the connection");
-    desk.ask(2, 101, |frame| {
-        frame.long(seen);
-        for paths in [&["/a", "/gone"][..], &["/a", "/later"], &["/", "/brokers/ids"]] {
-            frame.list(paths, |frame, path| {
-                frame.text(path);
-            });
-        }
-    })
-    .unwrap();
-    assert_eq!(desk.heard(2), [event(CHANGED, "/a"), event(DELETED, "/gone"), event(CREATED, "/a")]);
-    desk.create(2, "/later", 0).unwrap();
-    assert_eq!(desk.heard(2), [event(CREATED, "/later"), event(CHILDREN, "/")]);
+    let mut harness = Harness::new(two_brokers());
+    let session = harness.connect(1, NEW);
+    harness.create(1, "/a", 0).unwrap();
+    harness.data(1, "/a", true).unwrap();
+    let seen = harness.server.zxid;
+    assert_eq!(harness.connect(2, session), session);
+    assert_eq!(harness.heard(1), [Received::Closed]);
+    harness
+        .ask(2, 5, |frame| {
+            frame.text("/a").buffer(None).int(-1);
+        })
+        .unwrap();
+    assert_eq!(harness.heard(2), [], "watches belong to the connection");
+    harness
+        .ask(2, 101, |frame| {
+            frame.long(seen);
+            for paths in [&["/a", "/gone"][..], &["/a", "/later"], &["/", "/brokers/ids"]] {
+                frame.list(paths, |frame, path| {
+                    frame.text(path);
+                });
+            }
+        })
+        .unwrap();
+    assert_eq!(harness.heard(2), [event(CHANGED, "/a"), event(DELETED, "/gone"), event(CREATED, "/a")]);
+    harness.create(2, "/later", 0).unwrap();
+    assert_eq!(harness.heard(2), [event(CREATED, "/later"), event(CHILDREN, "/")]);
 }
 
 #[test]
-fn a_transaction_is_whole_or_not_at_all() {
-    let mut desk = Desk::new(two_brokers());
-    desk.connect(1, NEW);
-    desk.children(1, "/", true).unwrap();
+fn transactions_are_atomic() {
+    let mut harness = Harness::new(two_brokers());
+    harness.connect(1, NEW);
+    harness.children(1, "/", true).unwrap();
     let step = |frame: &mut Frame, kind: i32| {
         frame.int(kind).bool(false).int(-1);
     };
     let mut transaction = |version: i32| {
-        desk.ask(1, 14, |frame| {
-            step(frame, 1);
-            create(frame, "/t", b"1", 0);
-            step(frame, 13);
-            frame.text("/t").int(version);
-            step(frame, 2);
-            frame.text("/t").int(-1);
-            frame.int(-1).bool(true).int(-1);
-        })
-        .unwrap()
+        harness
+            .ask(1, 14, |frame| {
+                step(frame, 1);
+                create(frame, "/t", b"1", 0);
+                step(frame, 13);
+                frame.text("/t").int(version);
+                step(frame, 2);
+                frame.text("/t").int(-1);
+                frame.int(-1).bool(true).int(-1);
+            })
+            .unwrap()
     };
     let failed = transaction(4);
     let mut reader = Reader::new(&failed);
@@ -118,13 +121,17 @@ fn a_transaction_is_whole_or_not_at_all() {
         (reader.int(), reader.bool(), reader.int(), reader.text()),
         (Ok(1), Ok(false), Ok(0), Ok("/t"))
     );
-    assert_eq!(desk.heard(1), [event(CHILDREN, "/")], "only the successful transaction triggers the watch");
+    assert_eq!(
+        harness.heard(1),
+        [event(CHILDREN, "/")],
+        "only the successful transaction triggers the watch"
+    );
 }
 
 #[test]
-fn the_clusters_nodes_are_kafkas() {
-    let mut desk = Desk::new(two_brokers());
-    desk.connect(1, NEW);
+fn generated_nodes_match_kafka() {
+    let mut harness = Harness::new(two_brokers());
+    harness.connect(1, NEW);
     let expected = [
         ("/brokers/topics/sample", r#"{"version":1,"partitions":{"0":[1,2]}}"#),
         (
@@ -152,18 +159,18 @@ fn the_clusters_nodes_are_kafkas() {
         ),
     ];
     for (path, data) in expected {
-        assert_eq!(desk.data(1, path, false).unwrap(), data, "{path}");
+        assert_eq!(harness.data(1, path, false).unwrap(), data, "{path}");
         assert_eq!(
-            desk.ask(1, 2, |frame| {
+            harness.ask(1, 2, |frame| {
                 frame.text(path).int(-1);
             }),
             Err(-102),
             "{path}"
         );
     }
-    assert_eq!(desk.children(1, "/brokers/ids", false).unwrap(), ["1", "2"]);
-    assert_eq!(desk.children(1, "/brokers/topics/sample/partitions/0", false).unwrap(), ["state"]);
-    let root = desk.children(1, "/", false).unwrap();
+    assert_eq!(harness.children(1, "/brokers/ids", false).unwrap(), ["1", "2"]);
+    assert_eq!(harness.children(1, "/brokers/topics/sample/partitions/0", false).unwrap(), ["state"]);
+    let root = harness.children(1, "/", false).unwrap();
     assert!(
         ["brokers", "config", "consumers", "zookeeper"].iter().all(|name| root.iter().any(|top| top == name))
     );
@@ -174,37 +181,37 @@ fn the_clusters_nodes_are_kafkas() {
         "/admin/delete_topics/sample",
         "/brokers/ids/",
     ] {
-        assert_eq!(desk.data(1, missing, false), Err(-101), "{missing}");
+        assert_eq!(harness.data(1, missing, false), Err(-101), "{missing}");
     }
     for foreign in ["/brokers/mine", "/kafka-acl", "/config/users/me", "/brokers/ids/3"] {
-        assert_eq!(desk.create(1, foreign, 0), Err(-102), "{foreign}");
+        assert_eq!(harness.create(1, foreign, 0), Err(-102), "{foreign}");
     }
     // Every listed child must exist.
     let mut paths = vec!["/".to_owned()];
     while let Some(path) = paths.pop() {
-        desk.data(1, &path, false).unwrap_or_else(|code| panic!("{path}: {code}"));
+        harness.data(1, &path, false).unwrap_or_else(|code| panic!("{path}: {code}"));
         let below = if path == "/" { "" } else { path.as_str() };
-        paths.extend(desk.children(1, &path, false).unwrap().iter().map(|name| format!("{below}/{name}")));
+        paths.extend(harness.children(1, &path, false).unwrap().iter().map(|name| format!("{below}/{name}")));
     }
 }
 
 #[test]
-fn what_is_written_there_is_a_wish() {
-    let mut desk = Desk::new(two_brokers());
-    desk.connect(1, NEW);
+fn writes_to_kafka_nodes_request_cluster_changes() {
+    let mut harness = Harness::new(two_brokers());
+    harness.connect(1, NEW);
     let config: Config = [("cleanup.policy".to_owned(), "compact".to_owned())].into();
     let compact = br#"{"version":1,"config":{"cleanup.policy":"compact"}}"#;
     // Like `kafka-topics.sh`, write the config first and then the topic.
     let set = |frame: &mut Frame, path: &str, data: &[u8]| {
         frame.text(path).buffer(Some(data)).int(-1);
     };
-    assert_eq!(desk.ask(1, 5, |frame| set(frame, "/config/topics/new", compact)), Err(-101));
-    desk.ask(1, 1, |frame| create(frame, "/config/topics/new", compact, 0)).unwrap();
-    assert_eq!(desk.data(1, "/config/topics/new", false).unwrap().as_bytes(), compact);
+    assert_eq!(harness.ask(1, 5, |frame| set(frame, "/config/topics/new", compact)), Err(-101));
+    harness.ask(1, 1, |frame| create(frame, "/config/topics/new", compact, 0)).unwrap();
+    assert_eq!(harness.data(1, "/config/topics/new", false).unwrap().as_bytes(), compact);
     let two: Assignment = [(0, vec![1]), (1, vec![2])].into();
     let assignment = br#"{"version":1,"partitions":{"1":[2],"0":[1]}}"#;
-    let wanted = Wish::CreateTopic("new".to_owned(), two.clone(), config.clone());
-    let made = desk.ask_and(
+    let wanted = ClusterChange::CreateTopic("new".to_owned(), two.clone(), config.clone());
+    let made = harness.ask_and(
         1,
         1,
         |frame| create(frame, "/brokers/topics/new", assignment, 0),
@@ -217,27 +224,27 @@ fn what_is_written_there_is_a_wish() {
         },
     );
     assert_eq!(Reader::new(&made.unwrap()).text(), Ok("/brokers/topics/new"));
-    assert_eq!(desk.create(1, "/brokers/topics/new", 0), Err(-110));
+    assert_eq!(harness.create(1, "/brokers/topics/new", 0), Err(-110));
 
     let name = "sample".to_owned();
-    let wishes: [(i32, &str, &[u8], Wish); 4] = [
-        (5, "/brokers/topics/sample", assignment, Wish::GrowTopic(name.clone(), two)),
-        (5, "/config/topics/sample", compact, Wish::ConfigureTopic(name.clone(), config.clone())),
-        (1, "/config/brokers/2", compact, Wish::ConfigureBrokers(Some(2), config)),
-        (1, "/admin/delete_topics/sample", b"", Wish::DeleteTopic(name)),
+    let writes: [(i32, &str, &[u8], ClusterChange); 4] = [
+        (5, "/brokers/topics/sample", assignment, ClusterChange::GrowTopic(name.clone(), two)),
+        (5, "/config/topics/sample", compact, ClusterChange::ConfigureTopic(name.clone(), config.clone())),
+        (1, "/config/brokers/2", compact, ClusterChange::ConfigureBrokers(Some(2), config)),
+        (1, "/admin/delete_topics/sample", b"", ClusterChange::DeleteTopic(name)),
     ];
-    for (kind, path, data, wanted) in wishes {
+    for (kind, path, data, wanted) in writes {
         let write = |frame: &mut Frame| match kind {
             1 => create(frame, path, data, 0),
             _ => set(frame, path, data),
         };
-        let refused = desk.ask_and(1, kind, write, |_, wish| {
+        let refused = harness.ask_and(1, kind, write, |_, wish| {
             assert_eq!(*wish, wanted);
             Err(Code::SystemError)
         });
         assert_eq!(refused, Err(-1), "{path}");
     }
-    let notice = desk.create(1, "/config/changes/config_change_", 2);
+    let notice = harness.create(1, "/config/changes/config_change_", 2);
     assert_eq!(notice.unwrap(), "/config/changes/config_change_0000000000");
     let wrong: [(&str, &[u8]); 5] = [
         ("/brokers/topics/sample", br#"{"version":1,"partitions":{}}"#),
@@ -247,23 +254,23 @@ fn what_is_written_there_is_a_wish() {
         ("/config/topics/sample", &[0xff; 9]),
     ];
     for (path, data) in wrong {
-        assert_eq!(desk.ask(1, 5, |frame| set(frame, path, data)), Err(-8), "{path}");
+        assert_eq!(harness.ask(1, 5, |frame| set(frame, path, data)), Err(-8), "{path}");
     }
     let nonsense = br#"{"version":1,"config":{"nonsense":"1"}}"#;
-    assert_eq!(desk.ask(1, 1, |frame| create(frame, "/config/topics/other", nonsense, 0)), Err(-8));
+    assert_eq!(harness.ask(1, 1, |frame| create(frame, "/config/topics/other", nonsense, 0)), Err(-8));
 }
 
 #[test]
-fn those_who_watch_are_told_what_is_different() {
-    let mut desk = Desk::new(two_brokers());
-    desk.connect(1, NEW);
+fn metadata_changes_trigger_watches() {
+    let mut harness = Harness::new(two_brokers());
+    harness.connect(1, NEW);
     let state = "/brokers/topics/sample/partitions/0/state";
-    desk.children(1, "/brokers/ids", true).unwrap();
-    desk.children(1, "/brokers/topics", true).unwrap();
-    desk.data(1, state, true).unwrap();
-    desk.data(1, "/config/topics/sample", true).unwrap();
+    harness.children(1, "/brokers/ids", true).unwrap();
+    harness.children(1, "/brokers/topics", true).unwrap();
+    harness.data(1, state, true).unwrap();
+    harness.data(1, "/config/topics/sample", true).unwrap();
     assert_eq!(
-        desk.ask(1, 3, |frame| {
+        harness.ask(1, 3, |frame| {
             frame.text("/brokers/topics/new").bool(true);
         }),
         Err(-101)
@@ -271,23 +278,23 @@ fn those_who_watch_are_told_what_is_different() {
 
     let mut next = two_brokers();
     next.topics.insert("new".to_owned(), (vec![partition(0)], Config::new()));
-    desk.server.show(next.clone(), &BTreeSet::from(["new"]));
-    assert_eq!(desk.heard(1), [event(CHILDREN, "/brokers/topics"), event(CREATED, "/brokers/topics/new")]);
+    harness.server.show(next.clone(), &BTreeSet::from(["new"]));
+    assert_eq!(harness.heard(1), [event(CHILDREN, "/brokers/topics"), event(CREATED, "/brokers/topics/new")]);
     next.topics.get_mut("sample").unwrap().0[0].state.as_mut().unwrap().isr.push(2);
     next.brokers.pop();
-    desk.server.show(next.clone(), &BTreeSet::from(["sample"]));
-    assert_eq!(desk.heard(1), [event(CHANGED, state), event(CHILDREN, "/brokers/ids")]);
+    harness.server.show(next.clone(), &BTreeSet::from(["sample"]));
+    assert_eq!(harness.heard(1), [event(CHANGED, state), event(CHILDREN, "/brokers/ids")]);
     next.topics.clear();
-    desk.server.show(next, &BTreeSet::from(["new", "sample"]));
-    assert_eq!(desk.heard(1), [event(DELETED, "/config/topics/sample")]);
+    harness.server.show(next, &BTreeSet::from(["new", "sample"]));
+    assert_eq!(harness.heard(1), [event(DELETED, "/config/topics/sample")]);
 }
 
 #[test]
-fn a_version_is_that_of_the_data() {
-    let mut desk = Desk::new(two_brokers());
-    desk.connect(1, NEW);
+fn version_is_derived_from_the_data() {
+    let mut harness = Harness::new(two_brokers());
+    harness.connect(1, NEW);
     let mut version = || {
-        let stat = desk
+        let stat = harness
             .ask(1, 3, |frame| {
                 frame.text("/config/topics/sample").bool(false);
             })
@@ -301,36 +308,37 @@ fn a_version_is_that_of_the_data() {
             frame.text("/config/topics/sample").buffer(Some(br#"{"version":1,"config":{}}"#)).int(version);
         }
     };
-    assert_eq!(desk.ask(1, 5, set(before ^ 1)), Err(-103));
-    assert!(desk.ask_and(1, 5, set(before), |_, _| Ok(())).is_ok());
+    assert_eq!(harness.ask(1, 5, set(before ^ 1)), Err(-103));
+    assert!(harness.ask_and(1, 5, set(before), |_, _| Ok(())).is_ok());
 }
 
 #[test]
-fn there_is_an_end_to_what_clients_may_have() {
-    let mut desk = Desk::new(Fake::default());
-    let sessions: Vec<_> = (1..7).map(|id| desk.connect(id, NEW).0).collect();
+fn sessions_nodes_and_watches_are_limited() {
+    let mut harness = Harness::new(Fake::default());
+    let sessions: Vec<_> = (1..7).map(|id| harness.connect(id, NEW).0).collect();
     assert!(sessions[..5].iter().all(|id| *id != 0) && sessions[5] == 0, "{sessions:?}");
     let large = vec![b'x'; 300_000];
     let made: Vec<_> = (0..5)
-        .map(|number| desk.ask(1, 1, |frame| create(frame, &format!("/{number}"), &large, 0)))
+        .map(|number| harness.ask(1, 1, |frame| create(frame, &format!("/{number}"), &large, 0)))
         .collect();
     assert!(made[..3].iter().all(Result::is_ok) && made[4] == Err(-1));
     let watched = (0..5000).find_map(|number| {
         let path = format!("/{number}{}", "w".repeat(200));
-        desk.ask(1, 3, |frame| {
-            frame.text(&path).bool(true);
-        })
-        .err()
-        .filter(|code| *code != -101)
+        harness
+            .ask(1, 3, |frame| {
+                frame.text(&path).bool(true);
+            })
+            .err()
+            .filter(|code| *code != -101)
     });
     assert_eq!(watched, Some(-1));
 }
 
 #[test]
-fn commands_of_four_letters_are_answered() {
-    let mut desk = Desk::new(Fake::default());
-    desk.connect(1, NEW);
-    let word = |word: &[u8; 4]| desk.server.word(*word);
+fn four_letter_commands_are_supported() {
+    let mut harness = Harness::new(Fake::default());
+    harness.connect(1, NEW);
+    let word = |word: &[u8; 4]| harness.server.word(*word);
     assert_eq!((word(b"ruok").as_deref(), word(&[0, 0, 0, 44])), (Some("imok"), None));
     let told = word(b"srvr").unwrap();
     assert!(
@@ -346,12 +354,12 @@ proptest! {
     /// Arbitrary requests never crash the server, and session expiration removes all watches and ephemeral
     /// nodes.
     #[test]
-    fn no_request_is_too_strange(
+    fn arbitrary_requests_do_not_panic(
         requests in prop::collection::vec((0..16_i32, prop::collection::vec(any::<u8>(), 0..40), 0..9_usize, 0..5_i32), 0..60)
     ) {
-        let mut desk = Desk::new(two_brokers());
-        desk.connect(1, NEW);
-        let now = desk.time();
+        let mut harness = Harness::new(two_brokers());
+        harness.connect(1, NEW);
+        let now = harness.time();
         for (kind, noise, place, flags) in requests {
             let path = ["/a", "/a/b", "/a/b/n-", "/", "/brokers/topics/sample", "/config/topics/x", "//", "", "/c"][place];
             let mut frame = Frame::new();
@@ -361,13 +369,13 @@ proptest! {
                 _ if kind == 1 => create(&mut frame, path, &noise, flags),
                 _ => { frame.text(path).int(flags - 2).int(0); }
             }
-            if let Ok(Some(asked)) = desk.server.receive(1, &frame.finish()[4..], now) {
-                desk.server.answer(asked, Err(Code::SystemError), now);
+            if let Ok(Some(asked)) = harness.server.receive(1, &frame.finish()[4..], now) {
+                harness.server.answer(asked, Err(Code::SystemError), now);
             }
         }
-        let nodes = desk.server.tree.len();
-        desk.server.expire(crate::Now { uptime: Duration::from_secs(99), ..now });
-        prop_assert!(desk.server.tree.len() <= nodes && desk.server.watches.is_empty());
-        prop_assert_eq!(desk.server.tree.owned(), 0);
+        let nodes = harness.server.tree.len();
+        harness.server.expire(crate::Now { uptime: Duration::from_secs(99), ..now });
+        prop_assert!(harness.server.tree.len() <= nodes && harness.server.watches.is_empty());
+        prop_assert_eq!(harness.server.tree.owned(), 0);
     }
 }

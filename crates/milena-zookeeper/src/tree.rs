@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    acl::{self, Acl, Id, may},
+    acl::{self, Acl, Id, perms},
     error::Code,
     path,
     stat::{Stat, count},
@@ -24,7 +24,7 @@ pub struct Limits {
 }
 
 /// Overhead per node in bytes: two table entries and the `Stat`.
-const NODE: usize = 256;
+const NODE_OVERHEAD: usize = 256;
 
 /// A watch event type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub struct Content {
     pub acl: Arc<[Acl]>,
     stat: Stat,
     /// Number of children ever created, which is also the next sequence number.
-    born: i32,
+    children_created: i32,
 }
 
 #[derive(Clone, Debug)]
@@ -147,9 +147,9 @@ impl Tree {
     ) -> Result<Arc<str>, Code> {
         let (parent, _) = path::split(asked);
         let above = self.nodes.get(parent).ok_or(Code::NoNode)?;
-        acl::check(&above.content.acl, change.client, may::CREATE)?;
+        acl::check(&above.content.acl, change.client, perms::CREATE)?;
         let path = match sequential {
-            true => numbered(asked, above.content.born),
+            true => numbered(asked, above.content.children_created),
             false => Arc::from(asked),
         };
         path::check(&path)?;
@@ -167,7 +167,7 @@ impl Tree {
         }
         let parent: Arc<str> = Arc::from(parent);
         self.change(&parent, |content| {
-            content.born = content.born.wrapping_add(1);
+            content.children_created = content.children_created.wrapping_add(1);
             content.stat.children_modified = change.zxid;
         });
         self.put(path.clone(), node);
@@ -187,7 +187,7 @@ impl Tree {
         if path == "/" {
             return Err(Code::BadArguments);
         }
-        acl::check(&above.content.acl, change.client, may::DELETE)?;
+        acl::check(&above.content.acl, change.client, perms::DELETE)?;
         check_version(version, node.content.stat.version)?;
         if !node.children.is_empty() {
             return Err(Code::NotEmpty);
@@ -208,7 +208,7 @@ impl Tree {
         change: Change<'_>,
     ) -> Result<Stat, Code> {
         let content = &self.nodes.get(path).ok_or(Code::NoNode)?.content;
-        acl::check(&content.acl, change.client, may::WRITE)?;
+        acl::check(&content.acl, change.client, perms::WRITE)?;
         check_version(version, content.stat.version)?;
         let (before, after) = (length(content.data.as_ref()), length(data.as_ref()));
         if after > before && self.bytes.saturating_add(after - before) > self.limits.bytes {
@@ -239,7 +239,7 @@ impl Tree {
     ) -> Result<Stat, Code> {
         let acl = acl::resolve(acl, change.client)?;
         let content = &self.nodes.get(path).ok_or(Code::NoNode)?.content;
-        acl::check(&content.acl, change.client, may::ADMIN)?;
+        acl::check(&content.acl, change.client, perms::ADMIN)?;
         check_version(version, content.stat.acl_version)?;
         if self.bytes.saturating_add(acl.iter().map(Acl::size).sum()) > self.limits.bytes {
             return Err(Code::SystemError);
@@ -258,7 +258,7 @@ impl Tree {
     /// Returns the same error codes as ZooKeeper.
     pub fn check(&self, path: &str, version: i32, client: &[Id]) -> Result<(), Code> {
         let content = &self.nodes.get(path).ok_or(Code::NoNode)?.content;
-        acl::check(&content.acl, client, may::READ)?;
+        acl::check(&content.acl, client, perms::READ)?;
         check_version(version, content.stat.version)
     }
 
@@ -351,8 +351,8 @@ impl Node {
         Stat {
             data_length: count(length(self.content.data.as_ref())),
             children,
-            // The version counts creations (`born`) plus deletions (`born - children`).
-            children_version: self.content.born.wrapping_mul(2).wrapping_sub(children),
+            // The version counts all child creations plus all child deletions.
+            children_version: self.content.children_created.wrapping_mul(2).wrapping_sub(children),
             ..self.content.stat
         }
     }
@@ -369,7 +369,7 @@ fn content(data: Option<Bytes>, acl: Vec<Acl>, owner: i64, change: Change<'_>) -
         children_modified: zxid,
         ..Stat::default()
     };
-    Content { data, acl: acl.into(), stat, born: 0 }
+    Content { data, acl: acl.into(), stat, children_created: 0 }
 }
 
 /// Appends a 10-digit sequence number to a path.
@@ -382,7 +382,10 @@ fn length(data: Option<&Bytes>) -> usize {
 }
 
 fn size(path: &str, content: &Content) -> usize {
-    NODE + 2 * path.len() + length(content.data.as_ref()) + content.acl.iter().map(Acl::size).sum::<usize>()
+    NODE_OVERHEAD
+        + 2 * path.len()
+        + length(content.data.as_ref())
+        + content.acl.iter().map(Acl::size).sum::<usize>()
 }
 
 /// Checks a node's version against the version that a client expects. An expected version of -1 always
@@ -409,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_come_and_go_as_in_zookeeper() {
+    fn create_and_delete_match_zookeeper() {
         let mut tree = tree();
         assert_eq!(make(&mut tree, "/a/b", 0, false), Err(Code::NoNode));
         make(&mut tree, "/a", 0, false).unwrap();
@@ -437,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_leaves_nothing_behind() {
+    fn rollback_restores_the_tree() {
         let mut tree = tree();
         make(&mut tree, "/a", 0, false).unwrap();
         make(&mut tree, "/b", 3, false).unwrap();
@@ -456,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_an_end_to_what_is_kept() {
+    fn node_and_byte_limits_are_enforced() {
         let mut tree = tree();
         let large =
             |tree: &mut Tree, length| tree.set_data("/0", Some(Bytes::from(vec![0; length])), -1, CHANGE);

@@ -9,7 +9,7 @@ use crate::cluster::{Assignment, Broker, Client, Cluster, Config, Endpoint, Part
 
 /// What a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum NodeKind<'a> {
     /// `/`, which has both generated and client-created children.
     Root,
     /// A node without data that always exists and has these children.
@@ -45,11 +45,11 @@ pub enum Place<'a> {
     Deletion(&'a str),
     /// `/config/changes/config_change_`. Clients create it to announce a config change, which Milena brokers
     /// already know about.
-    Notice,
+    ConfigChange,
     /// Any other path under Kafka's nodes.
-    Foreign,
+    Reserved,
     /// A path for client-created nodes.
-    General,
+    ClientNode,
 }
 
 /// Children of the root that always exist, in addition to client-created nodes.
@@ -71,46 +71,46 @@ const WITHOUT_EFFECT: [&str; 4] =
 /// Kafka's entity name for the cluster-wide broker config.
 const ALL_BROKERS: &str = "<default>";
 
-impl<'a> Place<'a> {
+impl<'a> NodeKind<'a> {
     /// Classifies a valid path.
-    pub fn of(path: &'a str) -> Place<'a> {
+    pub fn of(path: &'a str) -> NodeKind<'a> {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         match *parts.as_slice() {
-            [""] => Place::Root,
-            ["admin"] => Place::Folder(&["delete_topics"]),
-            ["admin", "delete_topics"] => Place::Folder(&[]),
-            ["admin", "delete_topics", topic] => Place::Deletion(topic),
-            ["brokers"] => Place::Folder(&["ids", "seqid", "topics"]),
-            ["brokers", "ids"] => Place::Brokers,
-            ["brokers", "ids", id] => number(id).map_or(Place::Foreign, Place::Broker),
-            ["brokers", "seqid"] => Place::Folder(&[]),
-            ["brokers", "topics"] | ["config", "topics"] => Place::Topics,
-            ["brokers", "topics", topic] => Place::Topic(topic),
-            ["brokers", "topics", topic, "partitions"] => Place::Partitions(topic),
+            [""] => NodeKind::Root,
+            ["admin"] => NodeKind::Folder(&["delete_topics"]),
+            ["admin", "delete_topics"] => NodeKind::Folder(&[]),
+            ["admin", "delete_topics", topic] => NodeKind::Deletion(topic),
+            ["brokers"] => NodeKind::Folder(&["ids", "seqid", "topics"]),
+            ["brokers", "ids"] => NodeKind::Brokers,
+            ["brokers", "ids", id] => number(id).map_or(NodeKind::Reserved, NodeKind::Broker),
+            ["brokers", "seqid"] => NodeKind::Folder(&[]),
+            ["brokers", "topics"] | ["config", "topics"] => NodeKind::Topics,
+            ["brokers", "topics", topic] => NodeKind::Topic(topic),
+            ["brokers", "topics", topic, "partitions"] => NodeKind::Partitions(topic),
             ["brokers", "topics", topic, "partitions", index] => {
-                number(index).map_or(Place::Foreign, |index| Place::Partition(topic, index))
+                number(index).map_or(NodeKind::Reserved, |index| NodeKind::Partition(topic, index))
             }
             ["brokers", "topics", topic, "partitions", index, "state"] => {
-                number(index).map_or(Place::Foreign, |index| Place::State(topic, index))
+                number(index).map_or(NodeKind::Reserved, |index| NodeKind::State(topic, index))
             }
-            ["cluster"] => Place::Folder(&["id"]),
-            ["cluster", "id"] => Place::ClusterId,
-            ["config"] => Place::Folder(&["brokers", "changes", "clients", "topics", "users"]),
-            ["config", "brokers"] => Place::BrokerConfigs,
-            ["config", "brokers", ALL_BROKERS] => Place::BrokerConfig(None),
+            ["cluster"] => NodeKind::Folder(&["id"]),
+            ["cluster", "id"] => NodeKind::ClusterId,
+            ["config"] => NodeKind::Folder(&["brokers", "changes", "clients", "topics", "users"]),
+            ["config", "brokers"] => NodeKind::BrokerConfigs,
+            ["config", "brokers", ALL_BROKERS] => NodeKind::BrokerConfig(None),
             ["config", "brokers", id] => {
-                number(id).map_or(Place::Foreign, |id| Place::BrokerConfig(Some(id)))
+                number(id).map_or(NodeKind::Reserved, |id| NodeKind::BrokerConfig(Some(id)))
             }
-            ["config", "changes" | "clients" | "users"] => Place::Folder(&[]),
-            ["config", "changes", _] => Place::Notice,
-            ["config", "topics", topic] => Place::TopicConfig(topic),
-            ["controller"] => Place::Controller,
-            ["controller_epoch"] => Place::ControllerEpoch,
-            ["isr_change_notification"] | ["log_dir_event_notification"] => Place::Folder(&[]),
-            ["zookeeper"] => Place::Folder(&["quota"]),
-            ["zookeeper", "quota"] => Place::Folder(&[]),
-            [top, ..] if TOP.contains(&top) || WITHOUT_EFFECT.contains(&top) => Place::Foreign,
-            _ => Place::General,
+            ["config", "changes" | "clients" | "users"] => NodeKind::Folder(&[]),
+            ["config", "changes", _] => NodeKind::ConfigChange,
+            ["config", "topics", topic] => NodeKind::TopicConfig(topic),
+            ["controller"] => NodeKind::Controller,
+            ["controller_epoch"] => NodeKind::ControllerEpoch,
+            ["isr_change_notification"] | ["log_dir_event_notification"] => NodeKind::Folder(&[]),
+            ["zookeeper"] => NodeKind::Folder(&["quota"]),
+            ["zookeeper", "quota"] => NodeKind::Folder(&[]),
+            [top, ..] if TOP.contains(&top) || WITHOUT_EFFECT.contains(&top) => NodeKind::Reserved,
+            _ => NodeKind::ClientNode,
         }
     }
 }
@@ -122,7 +122,7 @@ fn number(text: &str) -> Option<i32> {
 
 /// A generated node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct GeneratedNode {
     /// The data, if any.
     pub data: Option<Vec<u8>>,
     /// The version, if the cluster tracks one.
@@ -130,22 +130,27 @@ pub struct Seen {
     /// Number of children.
     pub children: usize,
     /// Whether the node is ephemeral in Kafka.
-    pub is_owned: bool,
+    pub is_ephemeral: bool,
 }
 
 /// Generates a node, or returns `None` if it does not exist. `since_ms` is reported as the brokers' start
 /// time.
-pub fn look(cluster: &impl Cluster, place: Place<'_>, client: &Client, since_ms: i64) -> Option<Seen> {
-    let json = |content: Vec<u8>| Seen { data: Some(content), ..Seen::default() };
-    let folder = |children| Seen { children, ..Seen::default() };
+pub fn generate(
+    cluster: &impl Cluster,
+    place: NodeKind<'_>,
+    client: &Client,
+    since_ms: i64,
+) -> Option<GeneratedNode> {
+    let json = |content: Vec<u8>| GeneratedNode { data: Some(content), ..GeneratedNode::default() };
+    let folder = |children| GeneratedNode { children, ..GeneratedNode::default() };
     let since = since_ms.to_string();
     Some(match place {
-        Place::Folder(children) => folder(children.len()),
-        Place::Brokers => folder(cluster.brokers().len()),
-        Place::Topics => folder(cluster.topic_count()),
-        Place::BrokerConfigs => folder(configured(cluster).len()),
-        Place::Partitions(topic) => folder(cluster.partitions(topic)?.len()),
-        Place::Broker(id) => {
+        NodeKind::Folder(children) => folder(children.len()),
+        NodeKind::Brokers => folder(cluster.brokers().len()),
+        NodeKind::Topics => folder(cluster.topic_count()),
+        NodeKind::BrokerConfigs => folder(configured(cluster).len()),
+        NodeKind::Partitions(topic) => folder(cluster.partitions(topic)?.len()),
+        NodeKind::Broker(id) => {
             let Broker { endpoints, rack } = cluster.broker(id, client)?;
             // Clients too old for `endpoints` use `host` and `port`, and support only plaintext.
             let plain = endpoints.iter().find(|endpoint| endpoint.protocol == "PLAINTEXT");
@@ -164,62 +169,73 @@ pub fn look(cluster: &impl Cluster, place: Place<'_>, client: &Client, since_ms:
                 port: plain.map_or(-1, |endpoint| endpoint.port.into()),
                 version: 4,
             };
-            Seen { is_owned: true, ..json(write(&registration)) }
+            GeneratedNode { is_ephemeral: true, ..json(write(&registration)) }
         }
-        Place::Topic(topic) => {
+        NodeKind::Topic(topic) => {
             let partitions = cluster.partitions(topic)?;
             let replicas = (0..).zip(partitions).map(|(index, partition)| (index, partition.replicas));
-            Seen { children: 1, ..json(write(&TopicNode { version: 1, partitions: replicas.collect() })) }
+            GeneratedNode {
+                children: 1,
+                ..json(write(&TopicNode { version: 1, partitions: replicas.collect() }))
+            }
         }
-        Place::Partition(topic, index) => folder(cluster.partition(topic, index)?.state.map_or(0, |_| 1)),
-        Place::State(topic, index) => {
+        NodeKind::Partition(topic, index) => folder(cluster.partition(topic, index)?.state.map_or(0, |_| 1)),
+        NodeKind::State(topic, index) => {
             let Partition { state: Some(state), .. } = cluster.partition(topic, index)? else { return None };
             let version = Some(state.version);
-            Seen { version, ..json(write(&StateNode::of(&state))) }
+            GeneratedNode { version, ..json(write(&StateNode::of(&state))) }
         }
-        Place::TopicConfig(topic) => json(config(&cluster.topic_config(topic)?)),
-        Place::BrokerConfig(broker) => {
+        NodeKind::TopicConfig(topic) => json(config(&cluster.topic_config(topic)?)),
+        NodeKind::BrokerConfig(broker) => {
             let own = cluster.broker_config(broker);
             if own.is_empty() {
                 return None;
             }
             json(config(&own))
         }
-        Place::Controller => {
+        NodeKind::Controller => {
             let brokerid = controller(cluster)?;
-            Seen {
-                is_owned: true,
+            GeneratedNode {
+                is_ephemeral: true,
                 ..json(write(&ControllerNode { version: 1, brokerid, timestamp: &since }))
             }
         }
-        Place::ControllerEpoch => json(b"1".to_vec()),
-        Place::ClusterId => json(write(&IdNode { version: "1", id: cluster.id() })),
-        Place::Root | Place::Deletion(_) | Place::Notice | Place::Foreign | Place::General => return None,
+        NodeKind::ControllerEpoch => json(b"1".to_vec()),
+        NodeKind::ClusterId => json(write(&IdNode { version: "1", id: cluster.id() })),
+        NodeKind::Root
+        | NodeKind::Deletion(_)
+        | NodeKind::ConfigChange
+        | NodeKind::Reserved
+        | NodeKind::ClientNode => return None,
     })
 }
 
 /// Returns the names of a generated node's children.
-pub fn children(cluster: &impl Cluster, place: Place<'_>) -> Option<Vec<String>> {
+pub fn children(cluster: &impl Cluster, place: NodeKind<'_>) -> Option<Vec<String>> {
     let numbers = |all: Vec<i32>| all.iter().map(i32::to_string).collect();
     Some(match place {
-        Place::Folder(children) => children.iter().map(|name| (*name).to_owned()).collect(),
-        Place::Brokers => numbers(cluster.brokers()),
-        Place::Topics => cluster.topics(),
-        Place::BrokerConfigs => configured(cluster),
-        Place::Topic(topic) => cluster.has_topic(topic).then(|| vec!["partitions".to_owned()])?,
-        Place::Partitions(topic) => {
+        NodeKind::Folder(children) => children.iter().map(|name| (*name).to_owned()).collect(),
+        NodeKind::Brokers => numbers(cluster.brokers()),
+        NodeKind::Topics => cluster.topics(),
+        NodeKind::BrokerConfigs => configured(cluster),
+        NodeKind::Topic(topic) => cluster.has_topic(topic).then(|| vec!["partitions".to_owned()])?,
+        NodeKind::Partitions(topic) => {
             (0..cluster.partitions(topic)?.len()).map(|index| index.to_string()).collect()
         }
-        Place::Partition(topic, index) => {
+        NodeKind::Partition(topic, index) => {
             cluster.partition(topic, index)?.state.map(|_| "state".to_owned()).into_iter().collect()
         }
-        Place::Broker(id) => cluster.brokers().contains(&id).then(Vec::new)?,
-        Place::State(topic, index) => cluster.partition(topic, index)?.state.map(|_| Vec::new())?,
-        Place::TopicConfig(topic) => cluster.has_topic(topic).then(Vec::new)?,
-        Place::BrokerConfig(broker) => (!cluster.broker_config(broker).is_empty()).then(Vec::new)?,
-        Place::Controller => controller(cluster).map(|_| Vec::new())?,
-        Place::ControllerEpoch | Place::ClusterId => Vec::new(),
-        Place::Root | Place::Deletion(_) | Place::Notice | Place::Foreign | Place::General => return None,
+        NodeKind::Broker(id) => cluster.brokers().contains(&id).then(Vec::new)?,
+        NodeKind::State(topic, index) => cluster.partition(topic, index)?.state.map(|_| Vec::new())?,
+        NodeKind::TopicConfig(topic) => cluster.has_topic(topic).then(Vec::new)?,
+        NodeKind::BrokerConfig(broker) => (!cluster.broker_config(broker).is_empty()).then(Vec::new)?,
+        NodeKind::Controller => controller(cluster).map(|_| Vec::new())?,
+        NodeKind::ControllerEpoch | NodeKind::ClusterId => Vec::new(),
+        NodeKind::Root
+        | NodeKind::Deletion(_)
+        | NodeKind::ConfigChange
+        | NodeKind::Reserved
+        | NodeKind::ClientNode => return None,
     })
 }
 

@@ -13,7 +13,7 @@ pub type ConnectionId = u64;
 
 /// The kind of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Of {
+pub enum WatchKind {
     /// Watches the node's existence and data.
     Data,
     /// Watches the node's existence and children.
@@ -23,13 +23,13 @@ pub enum Of {
 /// All watches. A watch belongs to a connection and is removed when the connection closes.
 #[derive(Debug, Default)]
 pub struct Watches {
-    by_path: BTreeMap<(Arc<str>, Of), BTreeSet<ConnectionId>>,
-    by_connection: HashMap<ConnectionId, BTreeSet<(Arc<str>, Of)>>,
+    by_path: BTreeMap<(Arc<str>, WatchKind), BTreeSet<ConnectionId>>,
+    by_connection: HashMap<ConnectionId, BTreeSet<(Arc<str>, WatchKind)>>,
     bytes: usize,
 }
 
 /// Overhead per watch in bytes, excluding the path.
-const WATCH: usize = 160;
+const WATCH_OVERHEAD: usize = 160;
 
 impl Watches {
     /// Returns the number of watches.
@@ -53,23 +53,23 @@ impl Watches {
     }
 
     /// Adds a watch.
-    pub fn add(&mut self, connection: ConnectionId, path: &str, of: Of) {
+    pub fn add(&mut self, connection: ConnectionId, path: &str, of: WatchKind) {
         let path = match self.by_path.range((Arc::from(path), of)..).next() {
             Some(((known, _), _)) if **known == *path => known.clone(),
             _ => Arc::from(path),
         };
         if self.by_connection.entry(connection).or_default().insert((path.clone(), of)) {
-            self.bytes += WATCH + path.len();
+            self.bytes += WATCH_OVERHEAD + path.len();
             self.by_path.entry((path, of)).or_default().insert(connection);
         }
     }
 
     /// Removes the watches that an event triggers, and returns the connections to notify.
     pub fn take(&mut self, path: &str, event: Event) -> BTreeSet<ConnectionId> {
-        let all: &[Of] = match event {
-            Event::Created | Event::Changed => &[Of::Data],
-            Event::Children => &[Of::Children],
-            Event::Deleted => &[Of::Data, Of::Children],
+        let all: &[WatchKind] = match event {
+            Event::Created | Event::Changed => &[WatchKind::Data],
+            Event::Children => &[WatchKind::Children],
+            Event::Deleted => &[WatchKind::Data, WatchKind::Children],
         };
         let mut told = BTreeSet::new();
         for of in all {
@@ -85,7 +85,7 @@ impl Watches {
     /// Removes all watches of a connection.
     pub fn end(&mut self, connection: ConnectionId) {
         for watch in self.by_connection.remove(&connection).unwrap_or_default() {
-            self.bytes = self.bytes.saturating_sub(WATCH + watch.0.len());
+            self.bytes = self.bytes.saturating_sub(WATCH_OVERHEAD + watch.0.len());
             if let Some(connections) = self.by_path.get_mut(&watch) {
                 connections.remove(&connection);
                 if connections.is_empty() {
@@ -97,9 +97,9 @@ impl Watches {
 
     /// Returns the watched paths at or below `path`.
     pub fn under(&self, path: &str) -> Vec<Arc<str>> {
-        let from = (Bound::Included((Arc::from(path), Of::Data)), Bound::Unbounded);
+        let from = (Bound::Included((Arc::from(path), WatchKind::Data)), Bound::Unbounded);
         let mut found: Vec<Arc<str>> = Vec::new();
-        for (watched, _) in self.by_path.range::<(Arc<str>, Of), _>(from).map(|(watch, _)| watch) {
+        for (watched, _) in self.by_path.range::<(Arc<str>, WatchKind), _>(from).map(|(watch, _)| watch) {
             let Some(rest) = watched.strip_prefix(path) else { break };
             // Skip siblings such as `/a-b`, which sorts between `/a` and `/a/b`.
             if (rest.is_empty() || rest.starts_with('/')) && found.last() != Some(watched) {
@@ -109,8 +109,8 @@ impl Watches {
         found
     }
 
-    fn forget(&mut self, connection: ConnectionId, watch: &(Arc<str>, Of)) {
-        self.bytes = self.bytes.saturating_sub(WATCH + watch.0.len());
+    fn forget(&mut self, connection: ConnectionId, watch: &(Arc<str>, WatchKind)) {
+        self.bytes = self.bytes.saturating_sub(WATCH_OVERHEAD + watch.0.len());
         if let Some(watches) = self.by_connection.get_mut(&connection) {
             watches.remove(watch);
             if watches.is_empty() {
@@ -125,12 +125,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_tells_once() {
+    fn watch_triggers_once() {
         let mut watches = Watches::default();
-        watches.add(1, "/a", Of::Data);
-        watches.add(1, "/a", Of::Data);
-        watches.add(1, "/a", Of::Children);
-        watches.add(2, "/a", Of::Children);
+        watches.add(1, "/a", WatchKind::Data);
+        watches.add(1, "/a", WatchKind::Data);
+        watches.add(1, "/a", WatchKind::Children);
+        watches.add(2, "/a", WatchKind::Children);
         assert_eq!((watches.len(), watches.breadth()), (3, (2, 2)));
         assert_eq!(watches.take("/a", Event::Changed), [1].into());
         assert_eq!(watches.take("/a", Event::Changed), [].into());
@@ -139,11 +139,11 @@ mod tests {
     }
 
     #[test]
-    fn watches_go_with_their_connection() {
+    fn watches_are_removed_with_their_connection() {
         let mut watches = Watches::default();
         for path in ["/a", "/a/b", "/a-b", "/ab", "/b"] {
-            watches.add(1, path, Of::Data);
-            watches.add(2, path, Of::Children);
+            watches.add(1, path, WatchKind::Data);
+            watches.add(2, path, WatchKind::Children);
         }
         let names =
             |watches: &Watches| watches.under("/a").iter().map(|path| path.to_string()).collect::<Vec<_>>();

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pem_may_be_on_one_line_and_the_certificate_of_the_key_comes_first() {
+    fn single_line_pem_is_parsed_and_leaf_comes_first() {
         let text = "-----BEGIN CERTIFICATE----- QUJD REVG -----END CERTIFICATE-----\nlocalKeyID: 01\n\
                     -----BEGIN CERTIFICATE-----\nR0hJ\n-----END CERTIFICATE-----";
         let store = Store {
@@ -190,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_store_panics(bytes in prop::collection::vec(prop_oneof![4 => Just(0u8), 2 => 0..4u8, 1 => any::<u8>()], 0..200)) {
+        fn arbitrary_store_does_not_panic(bytes in prop::collection::vec(prop_oneof![4 => Just(0u8), 2 => 0..4u8, 1 => any::<u8>()], 0..200)) {
             let _ = read_jks(&bytes, "secret");
             let _ = open_jks_key(&bytes, "secret");
         }

@@ -39,13 +39,13 @@ impl From<&str> for Failure {
 }
 
 /// The result of a command.
-pub type Done<T = ()> = Result<T, Failure>;
+pub type CliResult<T = ()> = Result<T, Failure>;
 
-async fn run(name: &str, words: &[String]) -> Done {
+async fn run(name: &str, words: &[String]) -> CliResult {
     match name {
         "run" => server::run_image(words).await,
         "kafka-server-start" => server::start_with_file(words).await,
-        "kafka-server-stop" => server::orders::send("stop").await.map(drop),
+        "kafka-server-stop" => server::control::send("stop").await.map(drop),
         "zookeeper-server-start" => server::zookeeper::start_with_file(words).await,
         "kafka-ready" => cluster::wait_for_brokers(words).await,
         "kafka-acls" => acls::run(words).await,

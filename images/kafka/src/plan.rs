@@ -4,8 +4,8 @@
 pub mod guests;
 pub mod jaas;
 pub mod listeners;
-mod logins;
 pub mod quorum;
+mod sasl;
 #[cfg(test)]
 mod tests;
 pub mod tls;
@@ -29,13 +29,13 @@ const ABOVE_IMAGES_VOLUME: &str = "/var/lib/kafka";
 
 /// Marker file in a guest's data directory. It holds the ID of the data directory of the host that ran its
 /// broker.
-pub const GUEST_NOTE: &str = "milena-guest";
+pub const GUEST_MARKER: &str = "milena-guest";
 
 /// Suffixes of config keys that name a Java class for authenticating clients or building principals.
 const LOGIN_CLASSES: [&str; 2] = ["sasl.server.callback.handler.class", "principal.builder.class"];
 
 /// Access to the container's file system.
-pub struct Surroundings<'a> {
+pub struct FileSystem<'a> {
     /// Reads a file.
     pub read: &'a dyn Fn(&str) -> Result<Vec<u8>, String>,
     /// Returns whether a file exists, even if it is unreadable.
@@ -44,7 +44,7 @@ pub struct Surroundings<'a> {
     pub mounts: &'a [String],
 }
 
-impl Surroundings<'_> {
+impl FileSystem<'_> {
     fn text(&self, path: &str) -> Result<String, String> {
         Ok(String::from_utf8_lossy(&(self.read)(path)?).into_owned())
     }
@@ -56,7 +56,7 @@ impl Surroundings<'_> {
 
 /// What a container's volume shows about earlier runs.
 #[derive(Debug, PartialEq)]
-pub enum Past {
+pub enum VolumeHistory {
     /// There was no earlier run.
     None,
     /// This directory holds broker data.
@@ -76,7 +76,7 @@ pub struct Plan {
     /// The container's role in a multi-container cluster.
     pub quorum: Quorum,
     /// What the volume shows about earlier runs.
-    pub past: Past,
+    pub past: VolumeHistory,
     /// The client listeners, with the inter-broker listener first.
     pub listeners: Vec<Listener>,
     /// The address of Kafka's controller listener.
@@ -97,14 +97,14 @@ pub struct Plan {
 
 impl Plan {
     /// Builds the plan. An error describes the unsupported configuration and an alternative.
-    pub fn new(mut settings: Settings, around: &Surroundings<'_>) -> Result<Plan, String> {
+    pub fn new(mut settings: Settings, file_system: &FileSystem<'_>) -> Result<Plan, String> {
         let (mut notes, mut config) = (Vec::new(), BTreeMap::new());
         let given_id = node_id(&mut settings)?;
         let (id, has_id) = (given_id.unwrap_or(1), given_id.is_some());
         let quorum = Quorum::take_from(&mut settings, given_id)?;
         let (mut listeners, controller) = listeners::take_from(&mut settings, &quorum.role)?;
-        let users = logins::take_from(&mut settings, &mut listeners, around, &mut notes)?;
-        let stores = tls::take_from(&mut settings, &mut listeners, around, &mut notes)?;
+        let users = sasl::take_from(&mut settings, &mut listeners, file_system, &mut notes)?;
+        let stores = tls::take_from(&mut settings, &mut listeners, file_system, &mut notes)?;
         match settings.take_first(&["cluster.id", "kraft.cluster.id"]) {
             Some(id) if is_cluster_id(&id) => drop(config.insert("cluster.id".to_owned(), id)),
             Some(id) => notes.push(format!(
@@ -121,13 +121,13 @@ impl Plan {
         }
         config.insert("authorizer.class.name".to_owned(), authorizer);
         let has_zookeeper = matches!(&quorum.role, Role::Member(point) if point.chroot.is_some() && point.address.is_loopback());
-        let data_dirs = data_dirs(&mut settings, around, &mut notes);
-        let note = data_dirs.iter().find_map(|dir| around.text(&format!("{dir}/{GUEST_NOTE}")).ok());
-        let past = match data_dirs.iter().find(|dir| around.has_data(dir)) {
-            Some(dir) => Past::Data(dir.clone()),
-            None => note.map_or(Past::None, |note| Past::Guest(note.trim().to_owned())),
+        let data_dirs = data_dirs(&mut settings, file_system, &mut notes);
+        let note = data_dirs.iter().find_map(|dir| file_system.text(&format!("{dir}/{GUEST_MARKER}")).ok());
+        let past = match data_dirs.iter().find(|dir| file_system.has_data(dir)) {
+            Some(dir) => VolumeHistory::Data(dir.clone()),
+            None => note.map_or(VolumeHistory::None, |note| VolumeHistory::Guest(note.trim().to_owned())),
         };
-        sort_out_rest(settings, &mut config, &mut notes)?;
+        apply_remaining_config(settings, &mut config, &mut notes)?;
         Ok(Plan {
             id,
             has_id,
@@ -187,17 +187,17 @@ fn node_id(settings: &mut Settings) -> Result<Option<i32>, String> {
 
 /// Returns the configured data directories, or chooses one by the mounted volumes. Other volumes take
 /// precedence over the image's volume, because an anonymous volume there looks like a user's.
-fn data_dirs(settings: &mut Settings, around: &Surroundings<'_>, notes: &mut Vec<String>) -> Vec<String> {
+fn data_dirs(settings: &mut Settings, file_system: &FileSystem<'_>, notes: &mut Vec<String>) -> Vec<String> {
     if let Some(dirs) = settings.take_first(&["log.dirs", "log.dir"]) {
         return list(&dirs).map(str::to_owned).collect();
     }
-    let is_mount = |dir: &str| around.mounts.iter().any(|mount| mount == dir);
+    let is_mount = |dir: &str| file_system.mounts.iter().any(|mount| mount == dir);
     let is_on_volume = |dir: &&str| {
-        let mut mounts = around.mounts.iter();
+        let mut mounts = file_system.mounts.iter();
         mounts.any(|mount| !["/", "/tmp"].contains(&mount.as_str()) && Path::new(dir).starts_with(mount))
     };
     let [of_bitnami, ..] = OTHER_DATA_DIRS;
-    let has_data = around.has_data(IMAGES_VOLUME);
+    let has_data = file_system.has_data(IMAGES_VOLUME);
     let dir = match OTHER_DATA_DIRS.into_iter().find(is_on_volume) {
         Some(dir) => dir.to_owned(),
         None if is_mount(ABOVE_IMAGES_VOLUME) && is_mount(IMAGES_VOLUME) && !has_data => {
@@ -216,7 +216,7 @@ fn data_dirs(settings: &mut Settings, around: &Surroundings<'_>, notes: &mut Vec
 
 /// Passes supported config keys to the broker and lists the others in one note. The note omits values, which
 /// may be secret.
-fn sort_out_rest(
+fn apply_remaining_config(
     settings: Settings,
     config: &mut BTreeMap<String, String>,
     notes: &mut Vec<String>,

@@ -1,11 +1,11 @@
 //! Runs the broker in a container: reads the Kafka configuration, starts `milena-broker`, and prints the
 //! startup lines that Kafka would print.
 
+pub mod control;
+mod election;
 mod guest;
 mod host;
 mod launch;
-mod meeting;
-pub mod orders;
 mod peers;
 pub mod sockets;
 pub mod znodes;
@@ -20,9 +20,9 @@ use tokio::{
 };
 
 use crate::{
-    Done,
+    CliResult,
     plan::{
-        Plan, Surroundings,
+        FileSystem, Plan,
         guests::Guest,
         listeners::{Address, open_address},
         quorum::Role,
@@ -30,8 +30,8 @@ use crate::{
     settings::Settings,
     state,
 };
-use meeting::Meeting;
-use orders::Order;
+use control::ControlRequest;
+use election::HostElection;
 use peers::PeerPort;
 
 /// Config files that the Kafka images load if they are mounted.
@@ -49,7 +49,7 @@ const SHIPPED_SETTINGS: (&str, &str) =
 
 /// Runs the image's default command. Environment variables override files, and `NAME=VALUE` arguments
 /// override both.
-pub async fn run_image(words: &[String]) -> Done {
+pub async fn run_image(words: &[String]) -> CliResult {
     let mut variables = variables();
     variables.extend(
         words.iter().filter_map(|word| word.split_once('=')).map(|(name, value)| (name.into(), value.into())),
@@ -57,7 +57,7 @@ pub async fn run_image(words: &[String]) -> Done {
     let has_listeners =
         variables.keys().any(|name| name.starts_with("KAFKA_") && name.ends_with("LISTENERS"));
     if let Some(port) = variables.get("ZOOKEEPER_CLIENT_PORT").filter(|_| !has_listeners) {
-        return zookeeper::stand_in(port).await;
+        return zookeeper::run_stub(port).await;
     }
     let mut settings = formatted_settings();
     for file in MOUNTED_SETTINGS.into_iter().filter(|file| Path::new(file).is_file()) {
@@ -70,7 +70,7 @@ pub async fn run_image(words: &[String]) -> Done {
 /// Runs `kafka-server-start FILE --override NAME=VALUE`. Environment variables override the files that the
 /// images' scripts would write them into. Any other file overrides the variables, because Kafka would read
 /// only that file.
-pub async fn start_with_file(words: &[String]) -> Done {
+pub async fn start_with_file(words: &[String]) -> CliResult {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
     if file == "-daemon" {
@@ -117,7 +117,7 @@ fn read(file: &str) -> Result<Vec<u8>, String> {
     fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"))
 }
 
-fn add_file(settings: &mut Settings, file: &str) -> Done {
+fn add_file(settings: &mut Settings, file: &str) -> CliResult {
     let lines = Properties::lines(&Properties::decode(&read(file)?));
     for (_, name, value) in lines.map_err(|(line, why)| format!("{file}:{line}: {why}"))? {
         settings.set(&name, &value);
@@ -128,13 +128,13 @@ fn add_file(settings: &mut Settings, file: &str) -> Done {
 /// An event for the container's main process.
 pub enum Event {
     /// The broker process is ready.
-    Serves,
+    Ready,
     /// The broker process has exited.
     Ended,
     /// The broker process must stop, and the container exits with this result.
-    Stop(Done),
+    Stop(CliResult),
     /// Another program in the container sent a control request.
-    Order(Order),
+    ControlRequest(ControlRequest),
     /// Another container asks this container to run its broker.
     Joins {
         /// The guest's configured broker ID, if any.
@@ -155,7 +155,7 @@ pub struct StopSignals([Signal; 2]);
 
 impl StopSignals {
     /// Installs the handlers.
-    pub fn install() -> Done<StopSignals> {
+    pub fn install() -> CliResult<StopSignals> {
         let of = |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));
         Ok(StopSignals([of(SignalKind::terminate())?, of(SignalKind::interrupt())?]))
     }
@@ -170,13 +170,13 @@ impl StopSignals {
     }
 }
 
-async fn serve(settings: Settings) -> Done {
+async fn serve(settings: Settings) -> CliResult {
     let mut signals = StopSignals::install()?;
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let mounts: Vec<String> =
         mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(str::to_owned).collect();
     let exists = |file: &str| Path::new(file).try_exists().unwrap_or(true);
-    let mut plan = Plan::new(settings, &Surroundings { read: &read, exists: &exists, mounts: &mounts })?;
+    let mut plan = Plan::new(settings, &FileSystem { read: &read, exists: &exists, mounts: &mounts })?;
     let formatted = state::read(state::SCRAM_USERS).unwrap_or_default();
     for (name, password) in formatted.lines().filter_map(|line| line.split_once('=')) {
         // A password from the config would overwrite a changed password at every start.
@@ -194,40 +194,40 @@ async fn serve(settings: Settings) -> Done {
     let any_port = matches!(role, Role::Member(_)).then(|| Address { host: String::new(), port: 0 });
     let address = plan.controller.clone().or(any_port);
     let peers = PeerPort::open(address.as_ref(), &plan, events.clone()).await?;
-    orders::listen(events.clone());
+    control::listen(events.clone());
     let until_host = async {
         match role {
             Role::Host => Ok(None),
             Role::Member(point) => {
-                let mut meeting = Meeting::new(point.clone(), peers.clone());
-                guest::serve_unless_host(&plan, point, &mut meeting).await.map(|()| Some(meeting))
+                let mut election = HostElection::new(point.clone(), peers.clone());
+                guest::serve_unless_host(&plan, point, &mut election).await.map(|()| Some(election))
             }
             Role::Controller => {
                 say!("milena: brokers need no controller; this container only provides broker discovery");
-                tell_started(&plan, plan.id);
+                log_started(&plan, plan.id);
                 pending().await
             }
         }
     };
-    let meeting = tokio::select! {
+    let election = tokio::select! {
         biased;
-        meeting = until_host => meeting?,
+        election = until_host => election?,
         () = signals.wait() => return Ok(()),
-        () = answer_orders_without_broker(&plan, &mut happened) => return Ok(()),
+        () = handle_requests_without_broker(&plan, &mut happened) => return Ok(()),
     };
-    let own_ip = meeting.as_ref().and_then(|meeting| meeting.own_ip);
-    if let Some(meeting) = meeting {
+    let own_ip = election.as_ref().and_then(|election| election.own_ip);
+    if let Some(election) = election {
         let events = events.clone();
-        tokio::spawn(async move { events.send(Event::Stop(Err(meeting.stay_host().await))).is_ok() });
+        tokio::spawn(async move { events.send(Event::Stop(Err(election.stay_host().await))).is_ok() });
     }
     host::serve(&plan, (peers, own_ip), signals, (events, happened)).await
 }
 
 /// Handles control requests while no broker runs here, and returns on `stop`. Join requests get no response,
 /// so those containers look for the host again.
-async fn answer_orders_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
+async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
     while let Some(event) = happened.recv().await {
-        let Event::Order(order) = event else { continue };
+        let Event::ControlRequest(order) = event else { continue };
         match order.text.as_str() {
             "stop" => {
                 order.answer(Ok(String::new()));
@@ -240,19 +240,19 @@ async fn answer_orders_without_broker(plan: &Plan, happened: &mut mpsc::Unbounde
     }
 }
 
-fn tell_as_kafka(id: i32, text: &str) {
+fn log_as_kafka(id: i32, text: &str) {
     say!("[{}] INFO [KafkaServer id={id}] {text}", jiff::Timestamp::now().strftime("%F %T,%3f"));
 }
 
 /// Prints the log lines that Testcontainers and user scripts wait for, worded as in Kafka releases.
-fn tell_started(plan: &Plan, id: i32) {
+fn log_started(plan: &Plan, id: i32) {
     for listener in &plan.listeners {
-        tell_as_kafka(id, &format!("Awaiting socket connections on 0.0.0.0:{}.", listener.address.port));
+        log_as_kafka(id, &format!("Awaiting socket connections on 0.0.0.0:{}.", listener.address.port));
     }
     if plan.has_zookeeper {
-        tell_as_kafka(id, "Creating new log file: ZooKeeper needs none here");
+        log_as_kafka(id, "Creating new log file: ZooKeeper needs none here");
     }
-    tell_as_kafka(id, "The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
-    tell_as_kafka(id, "started (kafka.server.KafkaServer)");
-    tell_as_kafka(id, "Kafka Server started (kafka.server.KafkaRaftServer)");
+    log_as_kafka(id, "The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
+    log_as_kafka(id, "started (kafka.server.KafkaServer)");
+    log_as_kafka(id, "Kafka Server started (kafka.server.KafkaRaftServer)");
 }

@@ -12,7 +12,7 @@ const OTHER_VARIABLES: [(&str, &str); 3] = [
 
 /// A config value, and its key as the user wrote it.
 #[derive(Clone)]
-struct Given {
+struct Entry {
     value: String,
     written: String,
 }
@@ -21,7 +21,7 @@ struct Given {
 /// broker or ignored.
 #[derive(Clone, Default)]
 pub struct Settings {
-    all: BTreeMap<String, Given>,
+    all: BTreeMap<String, Entry>,
     /// Whether any variable starts with `KAFKA_CFG_`, which selects the defaults of Bitnami's image.
     pub for_bitnami: bool,
 }
@@ -40,7 +40,7 @@ impl Settings {
     }
 
     fn put(&mut self, name: &str, value: &str, written: &str) {
-        self.all.insert(normal(name), Given { value: value.trim().to_owned(), written: written.to_owned() });
+        self.all.insert(normal(name), Entry { value: value.trim().to_owned(), written: written.to_owned() });
     }
 
     /// Applies environment variables over the current values. `KAFKA_CFG_X` overrides `KAFKA_X`, and empty

@@ -30,16 +30,16 @@ use regex_lite::Regex;
 use tokio::time::sleep;
 
 use crate::{
-    Done, Failure, keystore,
+    CliResult, Failure, keystore,
     plan::{jaas, tls::Store},
-    server::{orders, variables},
+    server::{control, variables},
     settings::{Settings, list},
 };
-use discovery::Found;
+use discovery::Bootstrap;
 use flags::Flags;
 
 /// Default wait for a broker that is still starting, as in Kafka's tools.
-const USUAL_PATIENCE: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The file to which Confluent's `configure` writes the container's variables. Start scripts pass it to the
 /// tools.
 const SETTINGS_OF_VARIABLES: &str = "/etc/kafka/kafka.properties";
@@ -75,7 +75,7 @@ impl From<Error> for Failure {
 }
 
 /// Parses a tool's arguments: its own options and the connection options.
-fn parse(words: &[String], own: &str) -> Done<Flags> {
+fn parse(words: &[String], own: &str) -> CliResult<Flags> {
     let options = format!("{own} {CONNECTION_OPTIONS}");
     match words.first().map(String::as_str) {
         Some("--version") => say!("{} (Milena)", env!("CARGO_PKG_VERSION")),
@@ -87,7 +87,7 @@ fn parse(words: &[String], own: &str) -> Done<Flags> {
 
 /// Builds the client config from the file named by an option in `files` and the `NAME=VALUE` options in
 /// `pairs`.
-fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> Done<Properties> {
+fn client_settings(flags: &Flags, files: &[&str], pairs: &[&str]) -> CliResult<Properties> {
     let file = ["command-config"].iter().chain(files).find_map(|option| flags.value(option));
     let mut properties = file.map(|file| Properties::read(Path::new(file))).transpose()?.unwrap_or_default();
     if file == Some(SETTINGS_OF_VARIABLES) {
@@ -110,24 +110,24 @@ fn container_settings() -> Settings {
     settings
 }
 
-async fn connect(flags: &Flags) -> Done<Cluster> {
+async fn connect(flags: &Flags) -> CliResult<Cluster> {
     connect_with(flags, client_settings(flags, &[], &[])?).await
 }
 
-async fn connect_with(flags: &Flags, mut properties: Properties) -> Done<Cluster> {
+async fn connect_with(flags: &Flags, mut properties: Properties) -> CliResult<Cluster> {
     let found = match flags.value("bootstrap-server").or(flags.value("broker-list")) {
-        Some(address) => Found::Listed(address.to_owned()),
+        Some(address) => Bootstrap::Listed(address.to_owned()),
         None => find_brokers(flags, &properties).await?,
     };
-    let (Found::Own(servers) | Found::Listed(servers)) = &found;
+    let (Bootstrap::Own(servers) | Bootstrap::Listed(servers)) = &found;
     properties.set("bootstrap.servers", with_hosts(servers));
     if properties.get("default.api.timeout.ms").is_none() {
-        properties.set("default.api.timeout.ms", USUAL_PATIENCE.as_millis().to_string());
+        properties.set("default.api.timeout.ms", DEFAULT_TIMEOUT.as_millis().to_string());
     }
     open_stores(&mut properties)?;
     add_login_of_jaas_file(&mut properties)?;
     let mut config = Config::from_properties(&properties)?;
-    if matches!(found, Found::Own(_)) {
+    if matches!(found, Bootstrap::Own(_)) {
         config.dial = Arc::new(OwnContainer(config.bootstrap.clone()));
     }
     let begun = Instant::now();
@@ -142,19 +142,19 @@ async fn connect_with(flags: &Flags, mut properties: Properties) -> Done<Cluster
 }
 
 /// Locates the brokers if `--bootstrap-server` is not given.
-async fn find_brokers(flags: &Flags, properties: &Properties) -> Done<Found> {
+async fn find_brokers(flags: &Flags, properties: &Properties) -> CliResult<Bootstrap> {
     if let Some(zookeeper) = flags.value("zookeeper") {
         let said = properties.get("default.api.timeout.ms").and_then(|text| text.parse().ok());
-        return discovery::find_by_zookeeper(zookeeper, said.map_or(USUAL_PATIENCE, Duration::from_millis))
+        return discovery::find_by_zookeeper(zookeeper, said.map_or(DEFAULT_TIMEOUT, Duration::from_millis))
             .await;
     }
     if flags.has("bootstrap-controller") {
-        return Ok(Found::Own(orders::send("address").await.map_err(|Failure(why)| {
+        return Ok(Bootstrap::Own(control::send("address").await.map_err(|Failure(why)| {
             format!("--bootstrap-controller connects to this container's broker, but {why}: use --bootstrap-server HOST:PORT")
         })?));
     }
     let servers = properties.get("bootstrap.servers").ok_or("--bootstrap-server must be specified")?;
-    Ok(Found::Listed(servers.to_owned()))
+    Ok(Bootstrap::Listed(servers.to_owned()))
 }
 
 /// Fills in `localhost` for addresses without a host, such as `:9092`, as Java does.
@@ -167,7 +167,7 @@ fn with_hosts(addresses: &str) -> String {
 }
 
 /// Falls back to the JAAS file in `KAFKA_OPTS` if the client config has no credentials, as Java clients do.
-fn add_login_of_jaas_file(properties: &mut Properties) -> Done {
+fn add_login_of_jaas_file(properties: &mut Properties) -> CliResult {
     let needs_login =
         properties.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"))
             && ["sasl.jaas.config", "sasl.username"].iter().all(|name| properties.get(name).is_none());
@@ -186,7 +186,7 @@ fn add_login_of_jaas_file(properties: &mut Properties) -> Done {
 }
 
 /// Replaces references to Java keystores and truststores with inline PEM.
-fn open_stores(properties: &mut Properties) -> Done {
+fn open_stores(properties: &mut Properties) -> CliResult {
     let said = properties.clone();
     for (kind, setting) in [("keystore", "ssl.keystore.key"), ("truststore", "ssl.truststore.certificates")] {
         let Some(name) = said.get(&format!("ssl.{kind}.location")).filter(|name| !name.is_empty()) else {
@@ -215,14 +215,14 @@ impl Dial for OwnContainer {
 }
 
 /// Compiles a regex that matches whole names. As in Kafka's tools, a comma means `|`.
-fn name_pattern(text: &str) -> Done<Regex> {
+fn name_pattern(text: &str) -> CliResult<Regex> {
     let pattern = text.replace(',', "|").replace(' ', "");
     Ok(Regex::new(&format!("^(?:{})$", pattern.trim_matches(['"', '\''])))
         .map_err(|error| format!("{text} is an invalid regex: {error}"))?)
 }
 
 /// Returns the topics that match `pattern`, or all topics, sorted by name.
-async fn topics_matching(cluster: &Cluster, pattern: Option<&str>) -> Done<Vec<Topic>> {
+async fn topics_matching(cluster: &Cluster, pattern: Option<&str>) -> CliResult<Vec<Topic>> {
     let pattern = pattern.map(name_pattern).transpose()?;
     let mut topics = cluster.topics().await?;
     topics.retain(|topic| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&topic.name)));
@@ -231,7 +231,7 @@ async fn topics_matching(cluster: &Cluster, pattern: Option<&str>) -> Done<Vec<T
 }
 
 /// Waits for a topic as Kafka clients do, which creates it if auto-creation is enabled.
-async fn wait_for_topic(cluster: &Cluster, name: &str) -> Done<Topic> {
+async fn wait_for_topic(cluster: &Cluster, name: &str) -> CliResult<Topic> {
     let topic =
         MetadataRequestTopic::default().with_name(Some(StrBytes::from_string(name.to_owned()).into()));
     let request =

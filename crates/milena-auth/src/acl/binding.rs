@@ -2,7 +2,7 @@
 
 use milena_crds::user::{AclOperation, AclPatternType, AclPermission, AclResource, AclResourceType, AclRule};
 
-use super::names::EVERY;
+use super::names::WILDCARD;
 
 /// Name of the cluster resource in Kafka ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -52,7 +52,7 @@ pub fn bindings<'a>(user: &'a str, rules: &'a [AclRule]) -> impl Iterator<Item =
 
 /// Adds a binding to a user's rules unless they already contain it.
 pub fn add_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
-    match rules.iter_mut().find(|rule| is_of(rule, binding)) {
+    match rules.iter_mut().find(|rule| differs_only_in_operation(rule, binding)) {
         Some(rule) if rule.operations.contains(&binding.operation) => {}
         Some(rule) => rule.operations.push(binding.operation),
         None => {
@@ -66,14 +66,14 @@ pub fn add_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
 
 /// Removes a binding from a user's rules.
 pub fn remove_binding(rules: &mut Vec<AclRule>, binding: &Binding) {
-    for rule in rules.iter_mut().filter(|rule| is_of(rule, binding)) {
+    for rule in rules.iter_mut().filter(|rule| differs_only_in_operation(rule, binding)) {
         rule.operations.retain(|operation| *operation != binding.operation);
     }
     rules.retain(|rule| !rule.operations.is_empty());
 }
 
 /// Returns whether the rule and the binding are equal apart from their operations.
-fn is_of(rule: &AclRule, binding: &Binding) -> bool {
+fn differs_only_in_operation(rule: &AclRule, binding: &Binding) -> bool {
     rule.resource.kind == binding.kind
         && rule.resource.pattern_type == binding.pattern
         && name_of(&rule.resource) == Some(&binding.name)
@@ -140,7 +140,7 @@ impl Filter {
             (PatternFilter::Only(wanted), is) if wanted != is => false,
             (PatternFilter::Any | PatternFilter::Only(_), _) => name.is_none_or(|name| *name == binding.name),
             (PatternFilter::Match, AclPatternType::Literal) => {
-                name.is_none_or(|name| *name == binding.name || binding.name == EVERY)
+                name.is_none_or(|name| *name == binding.name || binding.name == WILDCARD)
             }
             (PatternFilter::Match, AclPatternType::Prefix) => {
                 name.is_none_or(|name| name.starts_with(&binding.name))

@@ -10,7 +10,7 @@ use milena_crds::user::{AclOperation, AclPatternType, AclResourceType, AclRule};
 
 use super::{
     binding::name_of,
-    names::{EVERY, Names, Said},
+    names::{Names, ParsedRule, WILDCARD},
     operations::{Rights, Verdict},
 };
 
@@ -38,11 +38,12 @@ struct UserRules {
     transactional_ids: Names,
 }
 
-static NOTHING: LazyLock<Arc<UserRules>> = LazyLock::new(Arc::default);
+static NO_RULES: LazyLock<Arc<UserRules>> = LazyLock::new(Arc::default);
 
 impl UserRules {
     fn new(rules: Vec<AclRule>) -> UserRules {
-        let of = |kind| Names::new(rules.iter().filter(|rule| rule.resource.kind == kind).filter_map(said));
+        let of =
+            |kind| Names::new(rules.iter().filter(|rule| rule.resource.kind == kind).filter_map(parse_rule));
         let topics = of(AclResourceType::Topic);
         let (groups, cluster) = (of(AclResourceType::Group), of(AclResourceType::Cluster));
         let transactional_ids = of(AclResourceType::TransactionalId);
@@ -60,13 +61,13 @@ impl UserRules {
 }
 
 /// Parses a rule. Returns `None` if it can never match, for example because its host is not an IP address.
-fn said(rule: &AclRule) -> Option<Said<'_>> {
+fn parse_rule(rule: &AclRule) -> Option<ParsedRule<'_>> {
     let host = match rule.host.as_str() {
-        EVERY => None,
+        WILDCARD => None,
         host => Some(host.parse::<IpAddr>().ok()?.to_canonical()),
     };
     let rights = Rights::of_rule(rule.kind, &rule.operations);
-    Some(Said { name: name_of(&rule.resource)?, pattern: rule.resource.pattern_type, host, rights })
+    Some(ParsedRule { name: name_of(&rule.resource)?, pattern: rule.resource.pattern_type, host, rights })
 }
 
 impl Acls {
@@ -110,9 +111,9 @@ impl Acls {
 
     /// Returns the rules that apply to a user.
     #[must_use]
-    pub fn of_user(&self, user: &str) -> OfUser {
-        let rules = |user: &str| self.users.get(user).unwrap_or(&NOTHING).clone();
-        OfUser { own: rules(user), everybodys: rules(EVERY) }
+    pub fn of_user(&self, user: &str) -> UserAcls {
+        let rules = |user: &str| self.users.get(user).unwrap_or(&NO_RULES).clone();
+        UserAcls { own: rules(user), wildcard: rules(WILDCARD) }
     }
 
     /// Returns whether any user has a rule for the named resource. If not, `allow.everyone.if.no.acl.found`
@@ -120,7 +121,7 @@ impl Acls {
     #[must_use]
     pub fn has_rule_for(&self, kind: AclResourceType, name: &str) -> bool {
         let exact = |name: &str| self.exact.contains_key(&(kind, Arc::from(name)));
-        if exact(name) || exact(EVERY) {
+        if exact(name) || exact(WILDCARD) {
             return true;
         }
         let mut upto = name;
@@ -135,7 +136,7 @@ impl Acls {
                 return true;
             }
             // Any matching prefix sorts at or before the common prefix of these two strings.
-            upto = common(upto, prefix);
+            upto = common_prefix(upto, prefix);
         }
     }
 
@@ -151,7 +152,7 @@ fn key(rule: &AclRule) -> Option<(AclPatternType, (AclResourceType, Arc<str>))> 
 }
 
 /// Returns the longest common prefix of two strings.
-fn common<'a>(one: &'a str, other: &str) -> &'a str {
+fn common_prefix<'a>(one: &'a str, other: &str) -> &'a str {
     let mut same = one.char_indices().zip(other.chars()).skip_while(|((_, a), b)| a == b);
     let end = same.next().map_or(one.len().min(other.len()), |((index, _), _)| index);
     one.get(..end).unwrap_or_default()
@@ -159,26 +160,26 @@ fn common<'a>(one: &'a str, other: &str) -> &'a str {
 
 /// The rules that apply to one user: the user's own and those for `*`.
 #[derive(Clone, Debug)]
-pub struct OfUser {
+pub struct UserAcls {
     own: Arc<UserRules>,
-    everybodys: Arc<UserRules>,
+    wildcard: Arc<UserRules>,
 }
 
-impl OfUser {
+impl UserAcls {
     /// Returns the user's permissions on the named resource when connecting from `host`. Does not allocate.
     #[must_use]
     pub fn rights(&self, host: IpAddr, kind: AclResourceType, name: &str) -> Rights {
-        self.own.names(kind).of(name, host) | self.everybodys.names(kind).of(name, host)
+        self.own.names(kind).of(name, host) | self.wildcard.names(kind).of(name, host)
     }
 
     /// Returns whether the operation is allowed on at least one resource of the type.
     #[must_use]
     pub fn allows_any(&self, host: IpAddr, kind: AclResourceType, operation: AclOperation) -> bool {
-        let (own, everybodys) = (self.own.names(kind), self.everybodys.names(kind));
+        let (own, wildcard) = (self.own.names(kind), self.wildcard.names(kind));
         let is_allowed = |rights: Rights| rights.verdict(operation) == Verdict::Allowed;
-        let all = |beginning: &str| own.of_all(beginning, host) | everybodys.of_all(beginning, host);
+        let all = |beginning: &str| own.of_all(beginning, host) | wildcard.of_all(beginning, host);
         is_allowed(self.rights(host, kind, ANY_NAME))
-            || own.beginnings().chain(everybodys.beginnings()).any(|beginning| is_allowed(all(beginning)))
-            || own.exact().chain(everybodys.exact()).any(|name| is_allowed(self.rights(host, kind, name)))
+            || own.beginnings().chain(wildcard.beginnings()).any(|beginning| is_allowed(all(beginning)))
+            || own.exact().chain(wildcard.exact()).any(|name| is_allowed(self.rights(host, kind, name)))
     }
 }

@@ -7,7 +7,7 @@ use milena_crds::user::AclPatternType;
 use super::operations::Rights;
 
 /// The wildcard name.
-pub const EVERY: &str = "*";
+pub const WILDCARD: &str = "*";
 
 /// Permissions by client address.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,7 @@ struct Prefix {
 }
 
 /// One rule, parsed for indexing.
-pub struct Said<'a> {
+pub struct ParsedRule<'a> {
     /// The resource name.
     pub name: &'a str,
     /// Whether `name` is a literal name or a prefix.
@@ -74,13 +74,13 @@ pub struct Said<'a> {
 
 impl Names {
     /// Builds the index from rules.
-    pub fn new<'a>(rules: impl Iterator<Item = Said<'a>>) -> Names {
+    pub fn new<'a>(rules: impl Iterator<Item = ParsedRule<'a>>) -> Names {
         let (mut exact, mut prefixes) = (HashMap::<&str, ByHost>::new(), HashMap::<&str, ByHost>::new());
         let mut every = ByHost::default();
-        for Said { name, pattern, host, rights } in rules {
+        for ParsedRule { name, pattern, host, rights } in rules {
             let entry = match pattern {
                 AclPatternType::Prefix => prefixes.entry(name).or_default(),
-                AclPatternType::Literal if name == EVERY => &mut every,
+                AclPatternType::Literal if name == WILDCARD => &mut every,
                 AclPatternType::Literal => exact.entry(name).or_default(),
             };
             entry.add(host, rights);

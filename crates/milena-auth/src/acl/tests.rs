@@ -8,8 +8,8 @@ use AclOperation as Op;
 use AclPermission::{Allow, Deny};
 use AclResourceType::{Cluster, Group, Topic};
 
-const HOME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 1));
-const AWAY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 2));
+const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 1));
+const OTHER_HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 1, 2));
 
 /// Builds a rule. A name that ends in `*` after other characters becomes a prefix pattern.
 fn rule(kind: AclPermission, resource: AclResourceType, name: &str, operations: &[Op]) -> AclRule {
@@ -32,14 +32,14 @@ fn acls<const N: usize>(users: [(&str, Vec<AclRule>); N]) -> Acls {
 }
 
 fn may(acls: &Acls, user: &str, operation: Op, kind: AclResourceType, name: &str) -> bool {
-    acls.of_user(user).rights(HOME, kind, name).verdict(operation) == Verdict::Allowed
+    acls.of_user(user).rights(HOST, kind, name).verdict(operation) == Verdict::Allowed
 }
 
 #[test]
-fn some_operations_imply_others_where_they_are_allowed() {
+fn only_allow_rules_imply_other_operations() {
     let implied = |kind: AclPermission, operation: Op, other: Op| {
         let acls = acls([("bob", vec![rule(kind, Topic, "foo_*", &[operation])])]);
-        acls.of_user("bob").rights(HOME, Topic, "foo_bar").verdict(other)
+        acls.of_user("bob").rights(HOST, Topic, "foo_bar").verdict(other)
     };
     for operation in [Op::Describe, Op::Read, Op::Write, Op::Delete, Op::Alter, Op::All] {
         assert_eq!(implied(Allow, operation, Op::Describe), Verdict::Allowed, "{operation:?}");
@@ -55,7 +55,7 @@ fn some_operations_imply_others_where_they_are_allowed() {
 
 /// Follows a test case of Kafka's authorizer.
 #[test]
-fn a_denial_goes_before_what_allows() {
+fn deny_takes_precedence_over_allow() {
     let acls = acls([
         ("alice", vec![rule(Deny, Topic, "foo", &[Op::All]), rule(Allow, Topic, "foo*", &[Op::Read])]),
         ("*", vec![rule(Deny, Topic, "foo", &[Op::All]), rule(Allow, Topic, "foo*", &[Op::Describe])]),
@@ -70,23 +70,26 @@ fn a_denial_goes_before_what_allows() {
 }
 
 #[test]
-fn rules_hold_from_their_address() {
+fn rules_apply_only_to_their_host() {
     let acls = acls([(
         "alice",
         vec![
-            from(HOME, rule(Deny, Topic, "foo", &[Op::Read])),
+            from(HOST, rule(Deny, Topic, "foo", &[Op::Read])),
             rule(Allow, Topic, "foo", &[Op::Read]),
-            from(AWAY, rule(Allow, Group, "*", &[Op::Read])),
+            from(OTHER_HOST, rule(Allow, Group, "*", &[Op::Read])),
             AclRule { host: "a.name.is.no.address".to_owned(), ..rule(Allow, Cluster, "*", &[Op::All]) },
         ],
     )]);
     let verdict = |host, kind, name: &str| acls.of_user("alice").rights(host, kind, name).verdict(Op::Read);
     assert_eq!(
-        (verdict(HOME, Topic, "foo"), verdict(AWAY, Topic, "foo")),
+        (verdict(HOST, Topic, "foo"), verdict(OTHER_HOST, Topic, "foo")),
         (Verdict::Denied, Verdict::Allowed)
     );
-    assert_eq!((verdict(HOME, Group, "g"), verdict(AWAY, Group, "g")), (Verdict::Unsaid, Verdict::Allowed));
-    assert_eq!(verdict(HOME, Cluster, CLUSTER_NAME), Verdict::Unsaid);
+    assert_eq!(
+        (verdict(HOST, Group, "g"), verdict(OTHER_HOST, Group, "g")),
+        (Verdict::Unsaid, Verdict::Allowed)
+    );
+    assert_eq!(verdict(HOST, Cluster, CLUSTER_NAME), Verdict::Unsaid);
 }
 
 #[test]
@@ -97,7 +100,7 @@ fn a_cluster_needs_no_name() {
 }
 
 #[test]
-fn rules_are_added_and_taken_one_by_one() {
+fn bindings_are_added_and_removed_individually() {
     let one = |operation| Binding {
         kind: Topic,
         name: "orders".to_owned(),
@@ -254,7 +257,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_index_says_what_kafka_says(
+    fn index_matches_reference_authorizer(
         rules in prop::collection::vec((prop::sample::select(&["alice", "bob", "*"]), any_rule()), 0..12),
         gone in prop::sample::select(&["alice", "bob", "nobody"]),
         names in prop::collection::vec("[abc]{0,5}|\\*a?|é?a?", 8),
@@ -273,14 +276,14 @@ proptest! {
             for operation in OPERATIONS {
                 for name in &names {
                     let asked = (operation, Topic, name.as_str());
-                    let found = said.rights(HOME, Topic, name).verdict(operation);
-                    let expected = naive(&rules, user, HOME, asked);
+                    let found = said.rights(HOST, Topic, name).verdict(operation);
+                    let expected = naive(&rules, user, HOST, asked);
                     prop_assert_eq!((found, acls.has_rule_for(Topic, name)), expected, "{} {:?} {:?}", user, asked, rules);
                 }
             }
             for asked in [(Op::Write, Topic), (Op::Read, Group)] {
-                let found = said.allows_any(HOME, asked.1, asked.0);
-                prop_assert_eq!(found, naive_any(&rules, user, HOME, asked), "{} {:?} {:?}", user, asked, rules);
+                let found = said.allows_any(HOST, asked.1, asked.0);
+                prop_assert_eq!(found, naive_any(&rules, user, HOST, asked), "{} {:?} {:?}", user, asked, rules);
             }
         }
     }

@@ -250,7 +250,7 @@ mod tests {
 
     /// Cases from Kafka's `SslPrincipalMapperTest`, and more cases with the results of Kafka 4.3.
     #[test]
-    fn names_are_made_as_in_kafka() {
+    fn user_names_match_kafka() {
         let usual = [
             "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L",
             "RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L",
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused() {
+    fn rejects_the_same_input_as_kafka() {
         for rule in [
             "default",
             "DEFAUL",
@@ -322,7 +322,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_is_read_or_refused(rules: String, like in "(RULE:[a(.*)$?]{0,5}/[$1a]{0,4}/L?|DEFAULT)(,.{0,9})?", subject in "CN=.{0,9}") {
+        fn arbitrary_input_does_not_panic(rules: String, like in "(RULE:[a(.*)$?]{0,5}/[$1a]{0,4}/L?|DEFAULT)(,.{0,9})?", subject in "CN=.{0,9}") {
             for rules in [rules, like] {
                 let _ = MappingRules::parse(&rules).map(|rules| rules.user(&subject));
             }

@@ -221,7 +221,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_is_read_or_refused(der: Vec<u8>) {
+        fn arbitrary_input_does_not_panic(der: Vec<u8>) {
             let _ = (subject_of(&der), name(&der));
         }
     }

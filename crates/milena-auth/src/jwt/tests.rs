@@ -59,7 +59,7 @@ fn verified(issuer: &Issuer, token: &str) -> Result<(), TokenError> {
 }
 
 #[test]
-fn signatures_of_the_issuer_are_taken() {
+fn only_issuer_signatures_are_accepted() {
     let issuer = Issuer::new();
     for header in [
         json!({"alg": "ES256", "kid": "ec"}),
@@ -77,7 +77,7 @@ fn signatures_of_the_issuer_are_taken() {
 }
 
 #[test]
-fn what_proves_nothing_is_refused() {
+fn invalid_algorithms_keys_and_headers_are_rejected() {
     let issuer = Issuer::new();
     let error = |header: Value| verified(&issuer, &issuer.sign(&header, &claims())).unwrap_err();
     for algorithm in ["none", "HS256", "es256", ""] {
@@ -90,7 +90,7 @@ fn what_proves_nothing_is_refused() {
 
 /// The tokens were signed with OpenSSL.
 #[test]
-fn rsa_is_understood() {
+fn rsa_signatures_are_verified() {
     let modulus = "uO5rRfKn3FpxVGpJ13woiZ2kcGJzmI2Js1iAOxsmgWmowI30d_ABPWx6S3tM3dZDuGUw7hCLCDLACDvuvOtvCnFnpCLbIDfpdMoufkgAJ2oo6qryh5Waf01BM-RJ2JruvMUAE17S1ShuBhrTpwPwmOEWxojBwyl96-M2fNhc4L__InE0MfMW_aeA-C-5OFHoiYZPJRlpLd2WaLEI0a5XUa1ugcg1Ocmiz2gzLryFBHNDyQ_4QddSuvQfvjYuLc4me8u4UxealY8z9cVZPClp1gHKzviwcoSRiQMtsvA6DkPH_cuFja4gm24YA547AeGCEQUD0Jeg_jO-7c2L_jjiTQ";
     let tokens = [
         "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UiLCJleHAiOjEzMDA4MTkzODB9.UtvXIOck9xw6_9vAfcmRDVR3tRxK_OC0GODgan8B8Vctijtp7mYvotWGjYVzp4XXAoI1xi1DW6PPlx1VaDxuhD_IfXt7jU6_Phgip1gnUyFOCWVW9MEeLFvn8cI9phx1RQ_RtAC0XuN2JtThK9NnuP0WxXQzLyI3iZE5bvlFujzSofKPdTzblRyt4_G1zEcul2BMDFmLIRIoiU5qN1MC3eSvApNL7lPO7nJ_oHfijNve8E6piWYzALT5mfcUP0o4kVFEy5BDDDQQXn9zZlJGm-2_zH-FTM9SyBqKNYvCDIweoT6VZ-xZJq-eZMBtVxuY87hkCi2UHCG983YngDDbPw",
@@ -114,7 +114,7 @@ fn for_others(named: &str) -> TokenError {
 }
 
 #[test]
-fn claims_have_to_fit() {
+fn claims_are_validated() {
     let issuer = Issuer::new();
     let expected = Expected {
         issuer: Some("https://issuer"),
@@ -169,7 +169,7 @@ fn claims_have_to_fit() {
 
 proptest! {
     #[test]
-    fn anything_is_read_or_refused(token: String, parts in "[-_A-Za-z0-9]{0,9}\\.[-_A-Za-z0-9]{0,9}\\.[-_A-Za-z0-9]{0,9}", document: Vec<u8>) {
+    fn arbitrary_input_does_not_panic(token: String, parts in "[-_A-Za-z0-9]{0,9}\\.[-_A-Za-z0-9]{0,9}\\.[-_A-Za-z0-9]{0,9}", document: Vec<u8>) {
         let _ = (Jwt::parse(&token).is_ok(), Jwt::parse(&parts).is_ok(), Jwks::parse(&document).is_ok());
     }
 }

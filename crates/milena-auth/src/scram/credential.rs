@@ -131,7 +131,7 @@ mod tests {
 
     /// The expected values come from `ScramFormatter.generateCredential` in Apache Kafka 4.3.
     #[test]
-    fn a_password_becomes_what_kafka_makes_of_it() {
+    fn credentials_match_kafka() {
         let kafka = [
             (
                 ScramMechanism::Sha256,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_salted_password_is_the_same() {
+    fn salted_password_yields_the_same_credential() {
         for mechanism in ScramMechanism::ALL {
             let whole = hash_password(mechanism, "secret", b"salt", 5000).unwrap();
             let salted = salted_password(mechanism, "secret", b"salt", 5000.try_into().unwrap());
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused() {
+    fn rejects_the_same_input_as_kafka() {
         let hash = |iterations| hash_password(ScramMechanism::Sha256, "secret", b"salt", iterations);
         for (iterations, error) in [
             (i32::MIN, Unacceptable::TooFewIterations),

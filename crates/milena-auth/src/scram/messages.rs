@@ -144,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn anything_is_read_or_refused(message: Vec<u8>, text in "n,(a=.{0,3})?,n=.{0,6},r=.{0,6}") {
+        fn arbitrary_input_does_not_panic(message: Vec<u8>, text in "n,(a=.{0,3})?,n=.{0,6},r=.{0,6}") {
             let _ = (ClientFirst::parse(&message), ClientFinal::parse(&message));
             let _ = (ClientFirst::parse(text.as_bytes()), ClientFinal::parse(text.as_bytes()));
         }

@@ -33,7 +33,7 @@ pub struct Challenged {
     /// The client's part of `nonce`.
     client_nonce: String,
     /// The first client and server messages, which start the `AuthMessage` that the proof signs.
-    said: String,
+    auth_message: String,
 }
 
 impl Decoys {
@@ -93,7 +93,7 @@ impl Challenged {
             stored_key: key(&credential.stored_key),
             server_key: key(&credential.server_key),
             gs2_header: first.gs2_header.to_owned(),
-            said: format!("{},{answer},", first.bare),
+            auth_message: format!("{},{answer},", first.bare),
             nonce,
             client_nonce: first.nonce.to_owned(),
         };
@@ -116,15 +116,15 @@ impl Challenged {
                 "SCRAM client-final message has the wrong nonce or channel binding",
             ));
         }
-        let said = [self.said.as_bytes(), last.without_proof.as_bytes()].concat();
-        let signature = self.mechanism.hmac(&self.stored_key, &said);
+        let auth_message = [self.auth_message.as_bytes(), last.without_proof.as_bytes()].concat();
+        let signature = self.mechanism.hmac(&self.stored_key, &auth_message);
         if last.proof.len() != signature.as_ref().len() {
             return Err(Denied::silently("SCRAM client proof has the wrong length"));
         }
         let client_key: Vec<u8> =
             last.proof.iter().zip(signature.as_ref()).map(|(proof, signed)| proof ^ signed).collect();
         let is_right = self.mechanism.hash(&client_key).as_ref().ct_eq(&self.stored_key);
-        let proof = self.mechanism.hmac(&self.server_key, &said);
+        let proof = self.mechanism.hmac(&self.server_key, &auth_message);
         match (self.is_known, bool::from(is_right)) {
             (true, true) => Ok((self.user, format!("v={}", STANDARD.encode(proof)).into_bytes())),
             (true, false) => Err(Denied::silently("wrong password").of(&self.user)),
@@ -202,21 +202,21 @@ mod tests {
         let salt = STANDARD.decode(salt.strip_prefix("s=").unwrap()).unwrap();
         let iterations = iterations.strip_prefix("i=").unwrap().parse().unwrap();
         let salted = salted_password(mechanism, password, &salt, iterations);
-        let said = format!("{bare},{answer},c=biws,{nonce}");
+        let auth_message = format!("{bare},{answer},c=biws,{nonce}");
         let client_key = mechanism.hmac(&salted, b"Client Key");
-        let signature = mechanism.hmac(mechanism.hash(client_key.as_ref()).as_ref(), said.as_bytes());
+        let signature = mechanism.hmac(mechanism.hash(client_key.as_ref()).as_ref(), auth_message.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, signed)| key ^ signed).collect();
         let last = format!("c=biws,{nonce},p={}", STANDARD.encode(proof));
         let (user, answer) = challenged.finish(last.as_bytes())?;
         let server_key = mechanism.hmac(&salted, b"Server Key");
-        let expected = mechanism.hmac(server_key.as_ref(), said.as_bytes());
+        let expected = mechanism.hmac(server_key.as_ref(), auth_message.as_bytes());
         assert_eq!(answer, format!("v={}", STANDARD.encode(expected)).into_bytes());
         Ok(user)
     }
 
     #[test]
-    fn who_knows_the_password_is_let_in() {
+    fn only_the_correct_password_authenticates() {
         for mechanism in ScramMechanism::ALL {
             assert_eq!(log_in(mechanism, "alice", "secret").unwrap(), "alice");
             assert!(
@@ -230,7 +230,7 @@ mod tests {
 
     /// Uses the example from RFC 7677.
     #[test]
-    fn the_exchange_is_that_of_the_standard() {
+    fn exchange_matches_rfc_7677() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let mechanism = ScramMechanism::Sha256;
         let credential = crate::scram::hash_password(mechanism, "pencil", &salt, 4096).unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_shown_the_same_salt_each_time() {
+    fn unknown_user_gets_a_stable_salt() {
         let challenge = |user: &str, secret: &[u8]| {
             let message = format!("n,,n={user},r=x");
             let decoys = Decoys::new(secret);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_acts_for_another_user() {
+    fn impersonation_is_rejected() {
         let begin = |message: &[u8]| {
             Challenged::begin(ScramMechanism::Sha256, message, "y", &Decoys::new(b"one"), |_| None)
         };
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_checked_as_they_are() {
+    fn clear_text_passwords_are_verified() {
         let (decoys, alice) = (Decoys::new(b"secret"), alice());
         assert!(is_password(Some(&alice), "alice", "secret", &decoys));
         assert!(!is_password(Some(&alice), "alice", "secre", &decoys));

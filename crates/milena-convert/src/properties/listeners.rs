@@ -26,7 +26,7 @@ const MECHANISMS: &[(&str, &str)] = &[
 const NO_CERTIFICATE_NEEDED: &[&str] = &["", "none", "requested"];
 
 /// A listener of the source brokers.
-pub struct Served<'a> {
+pub struct BrokerListener<'a> {
     pub listener: Listener<'a>,
     /// The advertised address.
     pub address: String,
@@ -37,7 +37,7 @@ pub struct Served<'a> {
 }
 
 /// Returns the client listeners that can be converted.
-pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
+pub fn read(file: Field<'_>) -> Vec<BrokerListener<'_>> {
     let field = file.get("listeners");
     let port = file.get("port").number(1..=65_535).unwrap_or(KAFKA_PORT.into());
     let usual = format!("PLAINTEXT://{}:{port}", file.get("host.name").text().unwrap_or_default());
@@ -48,7 +48,7 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
     let (field, mut all) = (field.or(file), Vec::new());
     for text in given {
         let Some((name, host, port)) = split(text) else {
-            field.leave_part(text, "expected a listener such as PLAINTEXT://host:9092");
+            field.leave_out_part(text, "expected a listener such as PLAINTEXT://host:9092");
             continue;
         };
         if of_controllers.iter().chain(&["CONTROLLER"]).any(|other| other.eq_ignore_ascii_case(name)) {
@@ -64,11 +64,11 @@ pub fn read(file: Field<'_>) -> Vec<Served<'_>> {
         let host = if ["", "0.0.0.0", "::"].contains(&host) { "localhost" } else { host };
         match serve(file, field, (name, port), &protocol, host_and_port(host, told_port)) {
             Ok(served) => all.push(served),
-            Err(why) => field.leave_part(name, why),
+            Err(why) => field.leave_out_part(name, why),
         }
     }
     let between_brokers = file.get("inter.broker.listener.name").peek().unwrap_or("PLAINTEXT");
-    let is_open = |served: &Served<'_>| served.listener.login().is_none();
+    let is_open = |served: &BrokerListener<'_>| served.listener.login().is_none();
     if !all.iter().all(is_open)
         && all.iter().any(|one| is_open(one) && one.listener.name.eq_ignore_ascii_case(between_brokers))
     {
@@ -92,7 +92,7 @@ fn serve<'a>(
     (name, port): (&str, u16),
     protocol: &str,
     address: String,
-) -> Result<Served<'a>, &'static str> {
+) -> Result<BrokerListener<'a>, &'static str> {
     let prefix = format!("listener.name.{}.", name.to_ascii_lowercase());
     let setting = |name: &str| file.get(&format!("{prefix}{name}")).or(file.get(name));
     let (tls, has_sasl) = match protocol {
@@ -128,7 +128,7 @@ fn serve<'a>(
         let options = module
             .text()
             .map(jaas_options)
-            .and_then(|read| read.map_err(|error| module.leave(error.to_string())).ok());
+            .and_then(|read| read.map_err(|error| module.leave_out(error.to_string())).ok());
         (mechanism, jaas) = (Some(*chosen), options.unwrap_or_default());
         if *kind != "oauth" && !jaas.keys().any(|option| option.starts_with("user_")) {
             enabled.remark(
@@ -152,7 +152,7 @@ fn serve<'a>(
     let name = name.to_owned();
     let listener =
         Listener { field, name, port, outside: None, tls, authentication, configuration: Value::Null };
-    Ok(Served { listener, address, mechanism, jaas })
+    Ok(BrokerListener { listener, address, mechanism, jaas })
 }
 
 fn tokens<'a>(setting: &dyn Fn(&str) -> Field<'a>, tls: bool) -> Result<Value, &'static str> {

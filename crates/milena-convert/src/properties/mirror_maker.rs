@@ -20,24 +20,28 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, file: Field<'a>) {
             continue;
         }
         if flows.iter().any(|(source, target)| *source == to || *target == from) {
-            enabled.leave("only one cluster serves a topic at a time: for failback, use the KafkaMirror's keepSourceInStep");
+            enabled.leave_out("only one cluster serves a topic at a time: for failback, use the KafkaMirror's keepSourceInStep");
         } else if conversion.options.cluster.is_some() && flows.iter().any(|(_, target)| *target != to) {
-            enabled.leave("--cluster applies only to the target of the first flow");
+            enabled.leave_out("--cluster applies only to the target of the first flow");
         } else if add_mirror(conversion, file, from, to) {
             enabled.remark(SAME_NAMES);
             flows.push((from, to));
         } else {
-            enabled.leave(format!("{from}.bootstrap.servers is missing"));
+            enabled.leave_out(format!("{from}.bootstrap.servers is missing"));
         }
     }
     if flows.is_empty() {
         return file
-            .leave("no enabled flow (such as A->B.enabled = true) has a source with bootstrap.servers");
+            .leave_out("no enabled flow (such as A->B.enabled = true) has a source with bootstrap.servers");
     }
     for (name, field) in file.entries().into_iter().filter(|(_, field)| !field.is_taken()) {
         let is_of_target =
             flows.iter().any(|(_, to)| name.strip_prefix(to).is_some_and(|rest| rest.starts_with('.')));
-        field.leave(if is_of_target { "the KafkaCluster in spec.cluster is the target" } else { NO_CONNECT });
+        field.leave_out(if is_of_target {
+            "the KafkaCluster in spec.cluster is the target"
+        } else {
+            NO_CONNECT
+        });
     }
 }
 
@@ -58,7 +62,7 @@ fn add_mirror<'a>(conversion: &mut Conversion<'a>, file: Field<'a>, from: &str, 
         conversion.options.read_file,
     );
     let address = conversion.source_at(source.address.clone()).address;
-    let source = conversion.told_source(address.clone()).unwrap_or(Source { address, ..source });
+    let source = conversion.source_from_options(address.clone()).unwrap_or(Source { address, ..source });
     if source.address.is_empty() {
         return false;
     }

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use super::{
     list,
-    listeners::{self, Served},
+    listeners::{self, BrokerListener},
 };
 use crate::{
-    Conversion, USUAL_CLUSTER, USUAL_MIRROR,
-    mirror::{RIGHTS, Source, USUAL_LOGIN},
+    Conversion, DEFAULT_CLUSTER, DEFAULT_MIRROR,
+    mirror::{ACL_HINT, DEFAULT_MIRROR_USER, Source},
     objects::{SUFFIX, Target, compact, object_name},
     secrets::Data,
     settings,
@@ -33,7 +33,7 @@ const MAX_GUESSED_BROKERS: usize = 100;
 /// Converts the first file. The other files only contribute to the broker count.
 pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     let Some((file, others)) = files.split_first().map(|(file, others)| (*file, others)) else { return };
-    let cluster = conversion.target(USUAL_CLUSTER.to_owned(), None);
+    let cluster = conversion.target(DEFAULT_CLUSTER.to_owned(), None);
     let served = listeners::read(file);
     let brokers = count_brokers(file, files);
     let volumes = list(file.get("log.dirs").or(file.get("log.dir")))
@@ -54,12 +54,12 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
     });
     for (name, field) in others.iter().flat_map(|other| other.entries()) {
         if field.text() != file.get(name).peek() && !["broker.id", "node.id"].contains(&name) {
-            field.leave("the config in the first broker's file applies to all brokers");
+            field.leave_out("the config in the first broker's file applies to all brokers");
         }
     }
     conversion.objects.push(cluster.object("KafkaCluster", &cluster.name, spec));
     conversion.objects.extend(users);
-    conversion.add_mirror(USUAL_MIRROR, &cluster, source, Vec::new());
+    conversion.add_mirror(DEFAULT_MIRROR, &cluster, source, Vec::new());
 }
 
 /// Estimates the broker count as the maximum of the distinct IDs, the voters that are brokers, and the
@@ -75,9 +75,9 @@ fn count_brokers(file: Field<'_>, files: &[Field<'_>]) -> usize {
         .map(|voters| voters.matches('@').count());
     let replicas = REPLICAS.iter().filter_map(|name| file.get(name).peek()?.parse().ok());
     for name in ["broker.id", "node.id"] {
-        file.get(name).leave("Milena assigns broker IDs, starting at 0");
+        file.get(name).leave_out("Milena assigns broker IDs, starting at 0");
     }
-    file.get("process.roles").leave("Milena has no controller nodes");
+    file.get("process.roles").leave_out("Milena has no controller nodes");
     replicas.chain(voters).chain([ids.len()]).max().unwrap_or(1).min(MAX_GUESSED_BROKERS)
 }
 
@@ -85,7 +85,7 @@ fn authorization(file: Field<'_>) -> Option<Value> {
     let class = file.get("authorizer.class.name");
     let name = class.text().filter(|name| !name.is_empty())?;
     if !["StandardAuthorizer", "AclAuthorizer"].iter().any(|own| name.ends_with(own)) {
-        class.leave("Milena cannot load Java classes: only ACLs and Kubernetes RBAC grant access");
+        class.leave_out("Milena cannot load Java classes: only ACLs and Kubernetes RBAC grant access");
     }
     let names = file
         .get("super.users")
@@ -100,7 +100,7 @@ fn authorization(file: Field<'_>) -> Option<Value> {
 
 /// Builds `spec.listeners`. A single plaintext listener without authentication is omitted because it is the
 /// default. In standalone mode, `--listen` can then choose a port that does not clash with the old broker.
-fn listeners_of(served: Vec<Served<'_>>, file: Field<'_>) -> Vec<Value> {
+fn listeners_of(served: Vec<BrokerListener<'_>>, file: Field<'_>) -> Vec<Value> {
     let all: Vec<_> = served.into_iter().map(|served| served.listener).collect();
     match all.as_slice() {
         [only] if !only.tls && only.login().is_none() => {
@@ -116,7 +116,11 @@ fn listeners_of(served: Vec<Served<'_>>, file: Field<'_>) -> Vec<Value> {
 }
 
 /// Builds a KafkaUser for each password in the PLAIN login module, such as `user_alice="…"`.
-fn users<'a>(conversion: &mut Conversion<'a>, served: &[Served<'_>], cluster: &Target<'a>) -> Vec<Value> {
+fn users<'a>(
+    conversion: &mut Conversion<'a>,
+    served: &[BrokerListener<'_>],
+    cluster: &Target<'a>,
+) -> Vec<Value> {
     let options = served.iter().flat_map(|served| &served.jaas);
     let passwords: BTreeMap<_, _> =
         options.filter_map(|(option, password)| Some((option.strip_prefix("user_")?, password))).collect();
@@ -149,19 +153,20 @@ fn users<'a>(conversion: &mut Conversion<'a>, served: &[Served<'_>], cluster: &T
 fn source(
     conversion: &Conversion<'_>,
     file: Field<'_>,
-    served: &[Served<'_>],
+    served: &[BrokerListener<'_>],
     checks_rights: bool,
 ) -> Source {
-    let has_login =
-        |served: &Served<'_>| served.jaas.contains_key("username") && served.jaas.contains_key("password");
-    let lack = |served: &&Served<'_>| match served.listener.login() {
+    let has_login = |served: &BrokerListener<'_>| {
+        served.jaas.contains_key("username") && served.jaas.contains_key("password")
+    };
+    let lack = |served: &&BrokerListener<'_>| match served.listener.login() {
         None if !checks_rights => (0, served.listener.tls),
         _ if has_login(served) => (1, served.listener.tls),
         _ => (2, served.listener.login().is_none()),
     };
     let best = served.iter().min_by_key(lack);
     let address = best.map_or_else(|| format!("localhost:{KAFKA_PORT}"), |served| served.address.clone());
-    if let Some(told) = conversion.told_source(address.clone()) {
+    if let Some(told) = conversion.source_from_options(address.clone()) {
         return told;
     }
     let (mut source, field) = (conversion.source_at(address), file.get("listeners").or(file));
@@ -180,12 +185,12 @@ fn source(
             best.jaas.iter().filter(|(option, _)| ["username", "password"].contains(&option.as_str()));
         source.own.extend(login.map(|(option, value)| (option.clone(), value.clone().into_bytes())));
     } else if best.listener.login().is_some() {
-        source.secrets.push(USUAL_LOGIN.to_owned());
+        source.secrets.push(DEFAULT_MIRROR_USER.to_owned());
         field.remark(format!(
-            "the mirror needs credentials: create the Secret {USUAL_LOGIN} or pass --command-config; {RIGHTS}"
+            "the mirror needs credentials: create the Secret {DEFAULT_MIRROR_USER} or pass --command-config; {ACL_HINT}"
         ));
     } else if checks_rights {
-        field.remark(format!("the mirror connects as ANONYMOUS; {RIGHTS}"));
+        field.remark(format!("the mirror connects as ANONYMOUS; {ACL_HINT}"));
     }
     if best.listener.tls {
         field.remark("the mirror trusts only public CAs: use --command-config to trust others");

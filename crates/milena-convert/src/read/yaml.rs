@@ -15,16 +15,16 @@ const MAX_DEPTH: usize = 64;
 const MAX_ALIAS_BYTES: usize = 64 << 20;
 
 /// A line number and an error message.
-type Wrong = (usize, String);
+type ParseError = (usize, String);
 
 /// Causes of syntax errors that are easy to overlook, with a hint for each.
-const UNSEEN: &[(&str, &str)] =
+const SYNTAX_HINTS: &[(&str, &str)] =
     &[("\t", "found a tab character; YAML requires spaces"), ("{{", HELM_TEMPLATE)];
 const HELM_TEMPLATE: &str = "this is a template: convert the output of `helm template` instead";
 
 /// Parses a file into resources, flattening lists.
-pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
-    let text: String = text.split_inclusive('\n').map(as_meant).collect();
+pub fn objects(text: &str) -> Result<Vec<Node>, ParseError> {
+    let text: String = text.split_inclusive('\n').map(normalize_line).collect();
     let mut objects = Vec::new();
     for (lines_before, piece) in pieces(&text) {
         let events = Events::new(piece);
@@ -33,7 +33,7 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
             // The parser may report an error one line before or after its cause.
             let mut near = text.lines().enumerate().take(line + 1).skip(line.saturating_sub(2));
             let unseen =
-                |line: &str| UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what);
+                |line: &str| SYNTAX_HINTS.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what);
             near.find_map(|(before, line)| Some((before + 1, unseen(line)?.to_owned())))
                 .unwrap_or((line, why))
         })?;
@@ -43,7 +43,7 @@ pub fn objects(text: &str) -> Result<Vec<Node>, Wrong> {
 
 /// Cleans up a line pasted from a web page: Markdown fences become document separators, and no-break spaces
 /// become spaces.
-fn as_meant(line: &str) -> String {
+fn normalize_line(line: &str) -> String {
     if line.starts_with("```") {
         return "---\n".to_owned();
     }
@@ -74,7 +74,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn documents(&mut self, objects: &mut Vec<Node>) -> Result<(), Wrong> {
+    fn documents(&mut self, objects: &mut Vec<Node>) -> Result<(), ParseError> {
         loop {
             match self.next()? {
                 (Event::StreamEnd, _) => return Ok(()),
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn next(&mut self) -> Result<(Event<'a>, usize), Wrong> {
+    fn next(&mut self) -> Result<(Event<'a>, usize), ParseError> {
         match self.events.next() {
             Some(Ok((event, line))) => Ok((event, self.lines_before + line)),
             Some(Err(SyntaxError { line, message })) => {
@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Node, Wrong> {
+    fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Node, ParseError> {
         let too_much =
             || (line, "nested too deeply for a Kubernetes resource, or an alias is recursive".to_owned());
         if depth > MAX_DEPTH {
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
         Ok(node)
     }
 
-    fn list(&mut self, line: usize, depth: usize) -> Result<Node, Wrong> {
+    fn list(&mut self, line: usize, depth: usize) -> Result<Node, ParseError> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn fields(&mut self, line: usize, depth: usize) -> Result<Node, Wrong> {
+    fn fields(&mut self, line: usize, depth: usize) -> Result<Node, ParseError> {
         let (mut fields, mut merged): (Vec<(String, Node)>, Vec<Node>) = (Vec::new(), Vec::new());
         loop {
             let (name, at) = match self.next()? {
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Adds the bytes of a copied node to `total`, unless that exceeds the limit.
-fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), Wrong> {
+fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), ParseError> {
     *total += bytes;
     if *total > MAX_ALIAS_BYTES {
         let limit = MAX_ALIAS_BYTES >> 20;

@@ -48,7 +48,7 @@ struct Group<'a> {
     name: &'a str,
     brokers: i64,
     /// `storage`, `resources` and `pod`.
-    machines: Value,
+    broker_template: Value,
 }
 
 /// Builds the broker-related part of the KafkaCluster spec.
@@ -62,21 +62,21 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
             ));
             GUESSED_BROKERS
         });
-        groups.push(Group { name: "", brokers, machines: machines(own, own, cluster) });
+        groups.push(Group { name: "", brokers, broker_template: broker_template(own, own, cluster) });
     } else {
         for name in ["spec.kafka.replicas", "spec.kafka.storage"] {
-            kafka.field.at(name).leave("overridden by the KafkaNodePools");
+            kafka.field.at(name).leave_out("overridden by the KafkaNodePools");
         }
     }
     if let [only] = groups.as_mut_slice() {
-        set(Some(&mut only.machines), "brokers", only.brokers.into());
-        return only.machines.take();
+        set(Some(&mut only.broker_template), "brokers", only.brokers.into());
+        return only.broker_template.take();
     }
     // Every group becomes a pool, because pools would inherit unset fields from a group at the top level.
-    let storage = groups.first().and_then(|first| first.machines.get("storage")).cloned();
+    let storage = groups.first().and_then(|first| first.broker_template.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);
-    for (index, Group { name, brokers, mut machines }) in groups.into_iter().enumerate() {
+    for (index, Group { name, brokers, mut broker_template }) in groups.into_iter().enumerate() {
         let longest = MAX_STATEFUL_SET_NAME.saturating_sub(cluster.len() + 1).clamp(3, 32);
         // The pods of a pool named `broker` would have the same names as the per-broker Services.
         let name = Some(label(name, longest)).filter(|name| !names.contains(name) && name != "broker");
@@ -84,11 +84,11 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
         for (field, value) in
             [("name", json!(name)), ("firstId", json!(first_id)), ("brokers", json!(brokers))]
         {
-            set(Some(&mut machines), field, value);
+            set(Some(&mut broker_template), field, value);
         }
         first_id += if has_room { 100 } else { brokers };
         names.push(name);
-        pools.push(machines);
+        pools.push(broker_template);
     }
     json!({ "brokers": 0, "storage": storage, "pools": pools })
 }
@@ -98,29 +98,29 @@ fn groups<'a>(kafka: &Object<'_>, pools: &[&Object<'a>], cluster: &str) -> Vec<G
     for pool in pools {
         let spec = pool.field.get("spec");
         if !spec.get("roles").texts().contains(&"broker") {
-            pool.field.leave("the pool has no broker role, and Milena has no controller nodes");
+            pool.field.leave_out("the pool has no broker role, and Milena has no controller nodes");
             continue;
         }
         let room = i64::from(MAX_BROKERS) - groups.iter().map(|group| group.brokers).sum::<i64>();
         let Some(brokers) = spec.get("replicas").number(1..=room) else {
-            pool.field.leave(format!("spec.replicas must be a number from 1 to {room}"));
+            pool.field.leave_out(format!("spec.replicas must be a number from 1 to {room}"));
             continue;
         };
-        pool.leave_metadata("pools are not separate resources in Milena");
-        let machines = machines(spec, kafka.field.at("spec.kafka"), cluster);
-        if let Some(alike) = groups.iter_mut().find(|group| group.machines == machines) {
+        pool.leave_out_metadata("pools are not separate resources in Milena");
+        let broker_template = broker_template(spec, kafka.field.at("spec.kafka"), cluster);
+        if let Some(alike) = groups.iter_mut().find(|group| group.broker_template == broker_template) {
             alike.brokers += brokers;
         } else if groups.len() < MAX_POOLS {
-            groups.push(Group { name: pool.name, brokers, machines });
+            groups.push(Group { name: pool.name, brokers, broker_template });
         } else {
-            pool.field.leave(format!("a KafkaCluster supports at most {MAX_POOLS} pools"));
+            pool.field.leave_out(format!("a KafkaCluster supports at most {MAX_POOLS} pools"));
         }
     }
     groups
 }
 
 /// Builds `storage`, `resources` and `pod`. Fields that the pool does not set come from the Kafka.
-fn machines(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
+fn broker_template(own: Field<'_>, kafka: Field<'_>, cluster: &str) -> Value {
     let either = |path: &str| own.at(path).or(kafka.at(path));
     let (template, container) = (either("template.pod"), either("template.kafkaContainer"));
     let mut pod = compact(json!({
@@ -174,7 +174,7 @@ fn storage(field: Field<'_>) -> Option<Value> {
     let mut volumes = if is_jbod { field.get("volumes").items() } else { vec![field] };
     field.get("type").take();
     for beyond in volumes.split_off(volumes.len().min(usize::try_from(MAX_VOLUMES).ok()?)) {
-        beyond.leave(format!("a broker supports at most {MAX_VOLUMES} volumes"));
+        beyond.leave_out(format!("a broker supports at most {MAX_VOLUMES} volumes"));
     }
     let read = |volume: &Field<'_>| {
         volume.get("id").take();
@@ -184,7 +184,7 @@ fn storage(field: Field<'_>) -> Option<Value> {
         let size = volume.get("size").or(volume.get("sizeLimit"));
         let bytes = size.text().map(|text| (text.to_owned(), bytes(text)));
         let size = bytes.and_then(|(text, bytes)| {
-            bytes.or_else(|| size.refuse("expected a size such as 100Gi")).zip(Some(text))
+            bytes.or_else(|| size.reject("expected a size such as 100Gi")).zip(Some(text))
         });
         (
             size,

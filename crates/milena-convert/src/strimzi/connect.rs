@@ -34,14 +34,14 @@ const STORAGE: [(&str, &str, &str); 4] = [
 ];
 /// Kafka defaults to set explicitly, because the operator's defaults would require more ACLs or change what
 /// connectors read.
-const AS_BEFORE: [(&str, &str); 2] =
+const KAFKA_DEFAULTS: [(&str, &str); 2] =
     [("exactly.once.source.support", "disabled"), ("consumer.isolation.level", "read_uncommitted")];
 /// Prefixes of config keys that Strimzi ignores. The Milena operator would reject them or let them override
 /// the authentication that it sets up.
-const OPERATORS_OWN: [&str; 7] =
+const RESERVED_PREFIXES: [&str; 7] =
     ["bootstrap.servers", "listeners", "rest.", "admin.listeners", "security.", "sasl.", "ssl."];
-/// Exceptions to `OPERATORS_OWN` that Strimzi honors.
-const OF_TLS: [&str; 4] =
+/// Exceptions to `RESERVED_PREFIXES` that Strimzi honors.
+const ALLOWED_TLS_KEYS: [&str; 4] =
     ["ssl.cipher.suites", "ssl.protocol", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
 const LEFT_OUT: [(&str, &str); 3] = [
     (
@@ -82,7 +82,7 @@ fn connect_name(of_strimzi: &str) -> String {
 fn convert_connect<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Option<Value> {
     let spec = connect.field.get("spec");
     let Some(address) = spec.get("bootstrapServers").text_up_to(4096) else {
-        return connect.field.refuse("spec.bootstrapServers is missing");
+        return connect.field.reject("spec.bootstrapServers is missing");
     };
     let place = conversion.target(String::new(), connect.namespace);
     let mut config = worker_config(spec.get("config"), &secret_providers(Some(connect)), connect, &place);
@@ -93,7 +93,7 @@ fn convert_connect<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Opt
         let given = spec.get(field).text_up_to(240).map(Value::from).or(before);
         set(Some(&mut ours), field, given.unwrap_or_else(|| usual.into()));
     }
-    for (setting, value) in AS_BEFORE {
+    for (setting, value) in KAFKA_DEFAULTS {
         config.entry(setting).or_insert_with(|| value.into());
     }
     let resources = spec.get("resources");
@@ -111,7 +111,7 @@ fn convert_connect<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Opt
         set(Some(&mut ours), field, value);
     }
     for (names, why) in LEFT_OUT {
-        names.split(' ').for_each(|name| spec.get(name).leave(why));
+        names.split(' ').for_each(|name| spec.get(name).leave_out(why));
     }
     connect.field.remark(
         "the group ID and topics are preserved, so connectors resume at their offsets: stop Strimzi's workers before you \
@@ -124,7 +124,7 @@ fn image(connect: &Object<'_>) -> String {
     let spec = connect.field.get("spec");
     let (build, version) = (spec.get("build"), spec.get("version").text_up_to(64));
     let built = build.at("output.image").text_up_to(1024);
-    build.leave("the operator does not build images: spec.image is set to the image that Strimzi built; build future images yourself");
+    build.leave_out("the operator does not build images: spec.image is set to the image that Strimzi built; build future images yourself");
     let named = built.or(spec.get("image").text_up_to(1024));
     if version.is_some_and(is_too_old) {
         let what = if named.is_some() { "set spec.image to a newer image" } else { "using a newer version" };
@@ -157,8 +157,9 @@ fn worker_config(
     place: &Target<'_>,
 ) -> Map<String, Value> {
     for (name, field) in given.entries() {
-        if OPERATORS_OWN.iter().any(|begin| name.starts_with(begin)) && !OF_TLS.contains(&name) {
-            field.leave("managed by the operator");
+        if RESERVED_PREFIXES.iter().any(|begin| name.starts_with(begin)) && !ALLOWED_TLS_KEYS.contains(&name)
+        {
+            field.leave_out("managed by the operator");
         } else if name.starts_with("config.providers.")
             && field.peek().is_some_and(|class| class != SECRETS_CLASS && class.starts_with("io.strimzi."))
         {
@@ -210,7 +211,7 @@ fn plugins(given: Field<'_>) -> Vec<Value> {
         let Some(reference) =
             field.get("type").one_of(&["image"]).and(field.get("reference").text_up_to(1024))
         else {
-            return field.refuse("expected an artifact of type image with a reference");
+            return field.reject("expected an artifact of type image with a reference");
         };
         let policy = field.get("pullPolicy").one_of(&["Always", "IfNotPresent", "Never"]);
         Some(compact(json!({ "type": "image", "reference": reference, "pullPolicy": policy })))
@@ -219,7 +220,7 @@ fn plugins(given: Field<'_>) -> Vec<Value> {
         let artifacts: Vec<Value> = field.get("artifacts").items().into_iter().filter_map(artifact).collect();
         match field.get("name").text_up_to(63).filter(|_| !artifacts.is_empty()) {
             Some(name) => Some(json!({ "name": name, "artifacts": artifacts })),
-            None => field.refuse("expected a name and artifacts"),
+            None => field.reject("expected a name and artifacts"),
         }
     };
     given.items().into_iter().filter_map(plugin).collect()
@@ -246,7 +247,7 @@ fn jvm_options(given: Field<'_>) -> Vec<String> {
 fn loggers(logging: Field<'_>) -> Map<String, Value> {
     if logging.get("type").text() != Some("inline") {
         return logging
-            .refuse("only inline logging is supported: set logger levels in spec.loggers")
+            .reject("only inline logging is supported: set logger levels in spec.loggers")
             .unwrap_or_default();
     }
     let given = logging.get("loggers");
@@ -263,7 +264,7 @@ fn loggers(logging: Field<'_>) -> Map<String, Value> {
         let other = level.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
         let level = other.and_then(|other| given.get(other).text()).unwrap_or(level);
         if !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level)) {
-            return field.refuse(format!("expected one of {}", LEVELS.join(", ")));
+            return field.reject(format!("expected one of {}", LEVELS.join(", ")));
         }
         Some((logger.to_owned(), Value::from(level)))
     };
@@ -312,18 +313,19 @@ fn convert_connector<'a>(
     let Some(workers) = connector.cluster().or(connect.map(|connect| connect.name)) else {
         return connector
             .field
-            .refuse("the strimzi.io/cluster label, which names the KafkaConnect, is missing");
+            .reject("the strimzi.io/cluster label, which names the KafkaConnect, is missing");
     };
     let Some(class) = spec.get("class").text_up_to(1024) else {
-        return connector.field.refuse("spec.class is missing");
+        return connector.field.reject("spec.class is missing");
     };
     let place = conversion.target(String::new(), connector.namespace);
     let was_paused = spec.get("pause").flag().unwrap_or(false).then_some("paused");
     let restart = spec.get("autoRestart");
     let most = i64::from(i32::MAX);
     for name in ["listOffsets", "alterOffsets"] {
-        spec.get(name)
-            .leave("status.offsets shows offsets, and the annotation milena.dev/alter-offsets changes them");
+        spec.get(name).leave_out(
+            "status.offsets shows offsets, and the annotation milena.dev/alter-offsets changes them",
+        );
     }
     let ours = json!({
         "connect": connect_name(workers),

@@ -7,7 +7,7 @@ use super::{Object, brokers, listeners::Context, user};
 use crate::{
     Conversion,
     listeners::{self, Listener},
-    mirror::{RIGHTS, Source, USUAL_LOGIN},
+    mirror::{ACL_HINT, DEFAULT_MIRROR_USER, Source},
     objects::{Target, compact, set},
     secrets::{Data, as_pkcs8},
     settings,
@@ -40,14 +40,14 @@ pub fn convert<'a>(
         }
         _ => own
             .get("quotas")
-            .leave("Milena cannot load this Java plugin; use spec.quotas for per-user limits; brokers already reserve free disk space"),
+            .leave_out("Milena cannot load this Java plugin; use spec.quotas for per-user limits; brokers already reserve free disk space"),
     }
     match own.at("rack.topologyKey").peek() {
         Some(label) if ZONE_LABELS.contains(&label) => own.get("rack").take(),
-        _ => own.get("rack").leave("Milena always uses the node's zone as the rack"),
+        _ => own.get("rack").leave_out("Milena always uses the node's zone as the rack"),
     }
     if served.iter().any(|listener| listener.tls) {
-        keep_authority(conversion, kafka, cluster);
+        reuse_cluster_ca(conversion, kafka, cluster);
     }
     conversion.objects.push(kafka.with_metadata(cluster.object("KafkaCluster", &cluster.name, spec)));
     let source = source(conversion, kafka, &served, users, super_users.as_deref());
@@ -61,7 +61,7 @@ fn super_users(field: Field<'_>) -> Option<Vec<&str>> {
     } else {
         field
             .get("type")
-            .leave("unsupported authorizer: only KafkaUser ACLs and Kubernetes RBAC grant access");
+            .leave_out("unsupported authorizer: only KafkaUser ACLs and Kubernetes RBAC grant access");
     }
     let names =
         field.get("superUsers").texts().into_iter().map(|name| name.strip_prefix("User:").unwrap_or(name));
@@ -69,7 +69,7 @@ fn super_users(field: Field<'_>) -> Option<Vec<&str>> {
 }
 
 /// Reuses Strimzi's cluster CA for the new brokers, so that clients need no truststore change.
-fn keep_authority<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, cluster: &Target<'a>) {
+fn reuse_cluster_ca<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, cluster: &Target<'a>) {
     let (certificates, key) =
         (format!("{}-cluster-ca-cert", kafka.name), format!("{}-cluster-ca", kafka.name));
     let read = |name: &str, key: &str| {
@@ -107,7 +107,9 @@ fn source(
     let user_for = |listener: &Listener<'_>| {
         let fits = |user: &&&Object<'_>| match named {
             Some(name) => user.name == name,
-            None => user.name == USUAL_LOGIN || super_users.is_some() && is_super(&user::user_name(user)),
+            None => {
+                user.name == DEFAULT_MIRROR_USER || super_users.is_some() && is_super(&user::user_name(user))
+            }
         };
         users.iter().filter(fits).find(|user| user::login(user) == listener.login()).map(|user| user.name)
     };
@@ -130,12 +132,12 @@ fn source(
     let domain = kafka.namespace.map(|namespace| format!(".{namespace}.svc")).unwrap_or_default();
     let port = best.map_or(names::KAFKA_PORT, |listener| listener.port);
     let address = format!("{}-kafka{infix}-bootstrap{domain}:{port}", kafka.name);
-    if let Some(told) = conversion.told_source(address.clone()) {
+    if let Some(told) = conversion.source_from_options(address.clone()) {
         return told;
     }
     let mut source = conversion.source_at(address);
     match best {
-        Some(listener) => log_in(
+        Some(listener) => configure_authentication(
             &mut source,
             conversion,
             kafka,
@@ -150,7 +152,7 @@ fn source(
     source
 }
 
-fn log_in(
+fn configure_authentication(
     source: &mut Source,
     conversion: &Conversion<'_>,
     kafka: &Object<'_>,
@@ -158,7 +160,7 @@ fn log_in(
     user: Option<&str>,
     is_open: bool,
 ) {
-    let (field, name) = (listener.field, user.unwrap_or(USUAL_LOGIN));
+    let (field, name) = (listener.field, user.unwrap_or(DEFAULT_MIRROR_USER));
     source.set_protocol(listener.tls, listener.login().filter(|login| login.starts_with("scram")));
     let keys: &[(&str, &str)] = match listener.login() {
         Some("scram-sha-512") => {
@@ -169,14 +171,14 @@ fn log_in(
         None if is_open => &[],
         _ => {
             field.remark(format!(
-                "the mirror uses this listener and needs credentials from --command-config; {RIGHTS}"
+                "the mirror uses this listener and needs credentials from --command-config; {ACL_HINT}"
             ));
             &[]
         }
     };
     if let (None, Some(login), false) = (user, listener.login(), keys.is_empty()) {
         field.remark(format!(
-            "the mirror authenticates on this listener as {name}: create that Strimzi KafkaUser with type {login}; {RIGHTS}"
+            "the mirror authenticates on this listener as {name}: create that Strimzi KafkaUser with type {login}; {ACL_HINT}"
         ));
     }
     for (key, wanted) in keys {

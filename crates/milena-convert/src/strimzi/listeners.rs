@@ -40,7 +40,7 @@ impl<'a> Context<'a, '_> {
         let listener = |field: Field<'a>| {
             let port = field.get("port").number(1..=65_535).and_then(|port| u16::try_from(port).ok());
             let Some((name, port)) = field.get("name").text().zip(port) else {
-                return field.refuse("a listener requires a name and a port");
+                return field.reject("a listener requires a name and a port");
             };
             self.listener(field, name, port, false)
         };
@@ -63,7 +63,7 @@ impl<'a> Context<'a, '_> {
         let authentication = match self.authentication(field.get("authentication"), tls) {
             Ok(authentication) => authentication,
             // Drop the whole listener, because without its authentication it would be open to everyone.
-            Err(why) => return field.refuse(why),
+            Err(why) => return field.reject(why),
         };
         let configuration = self.configuration(field, kind, tls);
         Some(Listener { field, name: name.to_owned(), port, outside, tls, authentication, configuration })
@@ -74,7 +74,7 @@ impl<'a> Context<'a, '_> {
             None if !field.is_given() => Ok(Value::Null),
             Some("scram-sha-512") => Ok(json!({ "type": "scram-sha-512" })),
             Some("tls") if tls => {
-                let trusted = json!({ "secretName": self.clients_authority(field), "certificate": "ca.crt" });
+                let trusted = json!({ "secretName": self.clients_ca_secret(field), "certificate": "ca.crt" });
                 Ok(json!({ "type": "tls", "tlsTrustedCertificates": [trusted] }))
             }
             Some("tls") => Err("TLS client authentication requires tls: true"),
@@ -89,7 +89,7 @@ impl<'a> Context<'a, '_> {
     }
 
     /// Returns the name of the Secret with the CA that signed the existing user certificates.
-    fn clients_authority(&mut self, field: Field<'_>) -> String {
+    fn clients_ca_secret(&mut self, field: Field<'_>) -> String {
         let (from, to) = (self.kafka.namespace, self.cluster.namespace);
         let name = format!("{}-clients-ca-cert", self.kafka.name);
         self.secrets.copy(from, &name, &["ca.crt"], to).unwrap_or_else(|| {
@@ -134,16 +134,16 @@ impl<'a> Context<'a, '_> {
                     (own.get("certificate").text_up_to(253), own.get("key").text_up_to(253));
                 Some(compact(json!({ "secretName": name, "certificate": certificate, "key": key })))
             }
-            _ => own.refuse("requires a secretName and tls: true"),
+            _ => own.reject("requires a secretName and tls: true"),
         };
         let bootstrap = field.get("bootstrap");
         let names = bootstrap.get("alternativeNames").texts().into_iter();
         let names: Vec<_> =
             names.chain(listener.at("overrides.bootstrap.address").text()).take(100).collect();
-        bootstrap.get("host").leave("this host name points to Strimzi's brokers while both clusters run");
+        bootstrap.get("host").leave_out("this host name points to Strimzi's brokers while both clusters run");
         for (name, annotation) in bootstrap.get("annotations").entries() {
             if name.starts_with("external-dns.") {
-                annotation.leave("this host name points to Strimzi's brokers while both clusters run");
+                annotation.leave_out("this host name points to Strimzi's brokers while both clusters run");
             }
         }
         let only = |name: &str, kinds: &[&str]| {
@@ -183,9 +183,9 @@ fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
         match name {
             "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience" => {}
             _ if name.starts_with("ssl.") => {
-                module.leave_part("oauth.ssl.*", "set the issuer's CA in tlsTrustedCertificates")
+                module.leave_out_part("oauth.ssl.*", "set the issuer's CA in tlsTrustedCertificates")
             }
-            _ => module.leave_part(&format!("oauth.{name}"), "Milena has no equivalent"),
+            _ => module.leave_out_part(&format!("oauth.{name}"), "Milena has no equivalent"),
         }
     }
     if way.to_string().contains("${") {
@@ -210,7 +210,7 @@ pub fn trusted_certificates<'a>(
     let mut all = Vec::new();
     for item in list.items() {
         let Some(name) = item.get("secretName").text_up_to(253) else {
-            item.leave("secretName is missing");
+            item.leave_out("secretName is missing");
             continue;
         };
         if let Some(key) = item.get("certificate").text_up_to(253) {

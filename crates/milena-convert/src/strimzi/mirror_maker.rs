@@ -2,7 +2,7 @@
 
 use super::{Object, listeners::trusted_certificates};
 use crate::{
-    Conversion, USUAL_CLUSTER,
+    Conversion, DEFAULT_CLUSTER,
     mirror::Source,
     objects::cluster_name,
     patterns,
@@ -30,12 +30,12 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
             spec.get("target").or(by_alias(mirror.get("targetCluster"))),
         );
         let Some(address) = from.get("bootstrapServers").text_up_to(4096) else {
-            mirror.leave("its source has no bootstrapServers");
+            mirror.leave_out("its source has no bootstrapServers");
             continue;
         };
         let cluster = conversion.target(target_name(to), object.namespace);
         let source = conversion
-            .told_source(address.to_owned())
+            .source_from_options(address.to_owned())
             .unwrap_or_else(|| source(conversion, from, object.namespace, address));
         let lists = ["topics", "groups"].into_iter().filter_map(|kind| {
             let field = |ending: &str| mirror.get(&format!("{kind}{ending}"));
@@ -50,24 +50,24 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, object: &Object<'a>) {
         };
         conversion.add_mirror(&name, &cluster, source, lists.collect());
         for connector in ["sourceConnector", "checkpointConnector", "heartbeatConnector"] {
-            mirror.get(connector).leave(NO_CONNECT);
+            mirror.get(connector).leave_out(NO_CONNECT);
         }
         mirror.remark(SAME_NAMES);
         sources.push(from);
     }
     if sources.is_empty() {
-        return object.field.leave("it has no mirror with a source");
+        return object.field.leave_out("it has no mirror with a source");
     }
-    object.leave_metadata("not copied, because each mirror becomes a separate KafkaMirror");
+    object.leave_out_metadata("not copied, because each mirror becomes a separate KafkaMirror");
     for cluster in clusters
         .iter()
         .chain([&spec.get("target")])
         .filter(|cluster| !sources.iter().any(|source| cluster.is(*source)))
     {
-        cluster.leave("the KafkaCluster in spec.cluster is the target, and a mirror runs in its brokers");
+        cluster.leave_out("the KafkaCluster in spec.cluster is the target, and a mirror runs in its brokers");
     }
     for (_, field) in spec.entries().into_iter().filter(|(name, _)| !["clusters", "mirrors"].contains(name)) {
-        field.leave(NO_CONNECT);
+        field.leave_out(NO_CONNECT);
     }
 }
 
@@ -77,7 +77,7 @@ fn target_name(target: Field<'_>) -> String {
         .get("bootstrapServers")
         .text()
         .and_then(|address| Some(address.split_once("-kafka-bootstrap")?.0));
-    kafka.or(target.get("alias").text()).map_or_else(|| USUAL_CLUSTER.to_owned(), cluster_name)
+    kafka.or(target.get("alias").text()).map_or_else(|| DEFAULT_CLUSTER.to_owned(), cluster_name)
 }
 
 fn source<'a>(
@@ -94,7 +94,7 @@ fn source<'a>(
         .zip(field.get(key).text())
     {
         Some((name, key)) => source.take_key(secrets, (namespace, name, key), wanted, field),
-        None => field.or(login).leave(format!("expected secretName and {key}")),
+        None => field.or(login).leave_out(format!("expected secretName and {key}")),
     };
     let tls = cluster.get("tls").is_given();
     match login.get("type").text() {
@@ -120,7 +120,7 @@ fn source<'a>(
         }
         _ => {
             source.set_protocol(tls, None);
-            login.leave("the type must be plain, scram-sha-256, scram-sha-512, tls, oauth or custom");
+            login.leave_out("the type must be plain, scram-sha-256, scram-sha-512, tls, oauth or custom");
         }
     }
     let trusted = cluster.at("tls.trustedCertificates");

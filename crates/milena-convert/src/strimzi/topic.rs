@@ -20,14 +20,14 @@ pub fn topic_name<'a>(topic: &Object<'a>) -> &'a str {
 pub fn convert(topic: &Object<'_>, cluster: &Target<'_>) -> Option<Value> {
     let (field, spec, name) = (topic.field, topic.field.get("spec"), topic_name(topic));
     if let Err(error) = names::check_topic_name(name) {
-        return field.refuse(error.to_string());
+        return field.reject(error.to_string());
     }
     if names::is_internal(name) || STRIMZI_TOPICS.iter().any(|begin| name.starts_with(begin)) {
-        return field.refuse("internal topic of Kafka or Strimzi");
+        return field.reject("internal topic of Kafka or Strimzi");
     }
     if field.at("metadata.annotations").get("strimzi.io/managed").peek() == Some("false") {
         return field
-            .refuse("Strimzi does not manage this topic, so the spec may be outdated; the mirror copies the actual topic");
+            .reject("Strimzi does not manage this topic, so the spec may be outdated; the mirror copies the actual topic");
     }
     if !spec.get("partitions").is_given() {
         field.remark("spec.partitions is not set: the mirror uses the source's partition count; add it to this file afterwards");

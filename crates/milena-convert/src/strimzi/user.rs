@@ -9,7 +9,7 @@ use crate::{
     tree::Field,
 };
 
-const LOGINS: &[&str] = &["scram-sha-512", "tls", "tls-external"];
+const AUTHENTICATION_TYPES: &[&str] = &["scram-sha-512", "tls", "tls-external"];
 const RESOURCES: &[&str] = &["topic", "group", "cluster", "transactionalId"];
 const OPERATIONS: &[&str] = &[
     "All",
@@ -28,7 +28,7 @@ const OPERATIONS: &[&str] = &[
 
 /// Returns the user's authentication type.
 pub fn login(user: &Object<'_>) -> Option<&'static str> {
-    user.field.at("spec.authentication.type").one_of(LOGINS)
+    user.field.at("spec.authentication.type").one_of(AUTHENTICATION_TYPES)
 }
 
 /// Returns the user's principal name in Kafka.
@@ -40,7 +40,9 @@ pub fn user_name(user: &Object<'_>) -> String {
 pub fn convert<'a>(user: &Object<'a>, cluster: &Target<'a>, secrets: &mut Secrets<'a>) -> Option<Value> {
     let (spec, login) = (user.field.get("spec"), login(user));
     if login.is_none() && spec.get("authentication").is_given() {
-        return user.field.refuse(format!("authentication.type must be one of {}", LOGINS.join(", ")));
+        return user
+            .field
+            .reject(format!("authentication.type must be one of {}", AUTHENTICATION_TYPES.join(", ")));
     }
     // Both operators create a Secret named after the KafkaUser, so the names must differ.
     let has_secret = matches!(login, Some("scram-sha-512" | "tls"));
@@ -95,12 +97,12 @@ fn acls(authorization: Field<'_>) -> Vec<Value> {
         match rule(field, is_denial) {
             Ok(rule) => rules.push(rule),
             Err(why) if is_denial => {
-                authorization.leave(format!(
+                authorization.leave_out(format!(
                     "a deny rule is invalid, and the remaining rules would allow too much: {why}"
                 ));
                 return Vec::new();
             }
-            Err(why) => field.leave(why),
+            Err(why) => field.leave_out(why),
         }
     }
     rules
@@ -151,7 +153,7 @@ pub fn quotas(field: Field<'_>) -> Value {
             .parse::<f64>()
             .ok()
             .filter(|number| number.is_finite() && *number >= 0.0);
-        number.or_else(|| field.get(name).refuse("expected a non-negative number"))
+        number.or_else(|| field.get(name).reject("expected a non-negative number"))
     };
     compact(json!({
         "producerByteRate": field.get("producerByteRate").number(1..=i64::MAX),

@@ -2,8 +2,8 @@
 //! next to it. The CRD tests also submit the `.out` files to an API server.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
-mod damaged;
-mod saved;
+mod corrupted;
+mod encodings;
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -61,7 +61,7 @@ fn secret(name: &str, data: &Value) -> Input {
 }
 
 #[test]
-fn old_workers_become_some_that_start() {
+fn old_connect_spec_converts_to_a_working_one() {
     let given = "
 apiVersion: kafka.strimzi.io/v1beta2
 kind: KafkaConnect
@@ -92,7 +92,7 @@ spec:
 }
 
 #[test]
-fn samples_become_what_stands_beside_them() {
+fn samples_match_expected_output() {
     for name in SAMPLES {
         let converted = converted(name, sample(name)).unwrap();
         assert_eq!(yaml(&converted.objects), sample(&format!("{name}.out")), "{name}");
@@ -102,7 +102,7 @@ fn samples_become_what_stands_beside_them() {
 }
 
 #[test]
-fn clients_go_on_trusting_and_being_trusted() {
+fn existing_cas_and_certificates_stay_valid() {
     // Use a key like Strimzi's: RSA in PKCS #1 format.
     let openssl = |script: &str| {
         String::from_utf8(Command::new("sh").args(["-c", script]).output().unwrap().stdout).unwrap()
@@ -149,7 +149,7 @@ fn clients_go_on_trusting_and_being_trusted() {
 }
 
 #[test]
-fn what_is_not_carried_over_opens_nothing() {
+fn dropped_fields_never_widen_access() {
     let kafka = "{apiVersion: kafka.strimzi.io/v1, kind: Kafka, metadata: {name: a}, spec: {kafka: {listeners: \
                  [{name: a, port: 9092, authentication: {type: custom}}], authorization: {type: opa}}}}";
     let kerberos = "listeners=SASL_PLAINTEXT://:9092\nauthorizer.class.name=com.example.Ranger";
@@ -167,7 +167,7 @@ fn what_is_not_carried_over_opens_nothing() {
 }
 
 #[test]
-fn a_custom_listener_with_strimzis_oauth_takes_tokens() {
+fn custom_oauth_listener_is_converted() {
     let module = "a.B required oauth.valid.issuer.uri='https://a' oauth.jwks.endpoint.uri='https://a/keys' oauth.groups.claim='g';";
     let custom = format!(
         "{{type: custom, sasl: true, listenerConfig: {{oauthbearer.sasl.jaas.config: \"{module}\"}}}}"
@@ -183,7 +183,7 @@ fn a_custom_listener_with_strimzis_oauth_takes_tokens() {
 }
 
 #[test]
-fn options_say_names_and_how_the_source_is_reached() {
+fn options_set_names_and_source_connection() {
     let client = "bootstrap.servers=cloud:9092\nsecurity.protocol=sasl_ssl\nsasl.username=key\nsasl.password=s\nssl.ca.location=ca.pem\nacks=all";
     let options = Options {
         cluster: Some("demo".to_owned()),

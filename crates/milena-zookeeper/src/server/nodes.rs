@@ -4,31 +4,31 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use bytes::Bytes;
 
-use super::{Server, requests::Asker};
+use super::{Server, requests::Requester};
 use crate::{
     acl::{self, Acl},
     cluster::{Client, Cluster},
     error::Code,
     stat::{Stat, count},
     tree::Event,
-    view::{self, Place, Seen},
+    view::{self, GeneratedNode, NodeKind},
 };
 
 impl<C: Cluster> Server<C> {
     /// Returns the data and `Stat` of a client-created or generated node.
     pub(super) fn node(&self, path: &str, client: &Client) -> Option<(Option<Bytes>, Stat)> {
-        match Place::of(path) {
-            Place::General => self.tree.get(path).map(|(content, stat)| (content.data.clone(), stat)),
-            Place::Root => {
+        match NodeKind::of(path) {
+            NodeKind::ClientNode => self.tree.get(path).map(|(content, stat)| (content.data.clone(), stat)),
+            NodeKind::Root => {
                 let (content, stat) = self.tree.get(path)?;
                 let children = stat.children.saturating_add(count(view::TOP.len()));
                 Some((content.data.clone(), Stat { children, ..stat }))
             }
             place => {
-                let seen = view::look(&self.cluster, place, client, self.first.1).or_else(|| {
-                    let Place::TopicConfig(topic) = place else { return None };
+                let seen = view::generate(&self.cluster, place, client, self.first.1).or_else(|| {
+                    let NodeKind::TopicConfig(topic) = place else { return None };
                     let data = Some(view::config(self.drafts.get(topic)?));
-                    Some(Seen { data, ..Seen::default() })
+                    Some(GeneratedNode { data, ..GeneratedNode::default() })
                 })?;
                 let stat = self.stat(&seen);
                 Some((seen.data.map(Bytes::from), stat))
@@ -38,7 +38,7 @@ impl<C: Cluster> Server<C> {
 
     /// Builds the `Stat` of a generated node. Unless the cluster tracks a version for it, the version is a
     /// hash of the data, so that a conditional write succeeds only if the data is unchanged.
-    fn stat(&self, seen: &Seen) -> Stat {
+    fn stat(&self, seen: &GeneratedNode) -> Stat {
         let (first, first_ms) = self.first;
         let version = || {
             let mut hasher = DefaultHasher::new();
@@ -47,26 +47,26 @@ impl<C: Cluster> Server<C> {
         };
         Stat {
             created: first,
-            modified: self.pictured,
+            modified: self.metadata_zxid,
             created_ms: first_ms,
             modified_ms: first_ms,
             version: seen.version.unwrap_or_else(|| seen.data.as_ref().map_or(0, |_| version())),
             children_version: count(seen.children),
             acl_version: 0,
             // Any nonzero session ID marks the node as ephemeral.
-            owner: i64::from(seen.is_owned),
+            owner: i64::from(seen.is_ephemeral),
             data_length: count(seen.data.as_ref().map_or(0, Vec::len)),
             children: count(seen.children),
-            children_modified: self.pictured,
+            children_modified: self.metadata_zxid,
         }
     }
 
     pub(super) fn children(&self, path: &str) -> Vec<String> {
-        let place = Place::of(path);
+        let place = NodeKind::of(path);
         let own = self.tree.children(path).into_iter().flatten().map(str::to_owned);
         match place {
-            Place::General => own.collect(),
-            Place::Root => {
+            NodeKind::ClientNode => own.collect(),
+            NodeKind::Root => {
                 let mut all: Vec<String> = own.chain(view::TOP.map(str::to_owned)).collect();
                 all.sort_unstable();
                 all
@@ -76,9 +76,9 @@ impl<C: Cluster> Server<C> {
     }
 
     /// Checks a client's permission on a node. Everyone may read generated nodes.
-    pub(super) fn check(&self, path: &str, asker: &Asker, permission: i32) -> Result<(), Code> {
+    pub(super) fn check(&self, path: &str, requester: &Requester, permission: i32) -> Result<(), Code> {
         let list: Option<&[Acl]> = self.tree.get(path).map(|(content, _)| &*content.acl);
-        list.map_or(Ok(()), |list| acl::check(list, &asker.names, permission))
+        list.map_or(Ok(()), |list| acl::check(list, &requester.names, permission))
     }
 
     /// Returns the events for a generated node between the snapshot `before` and the current snapshot.
@@ -87,9 +87,9 @@ impl<C: Cluster> Server<C> {
         // client.
         let unspecified = ([0, 0, 0, 0], 0).into();
         let client = Client { remote: unspecified, local: unspecified };
-        let place = Place::of(path);
-        let look = |cluster: &C| view::look(cluster, place, &client, self.first.1);
-        match (look(before), look(&self.cluster)) {
+        let place = NodeKind::of(path);
+        let generate = |cluster: &C| view::generate(cluster, place, &client, self.first.1);
+        match (generate(before), generate(&self.cluster)) {
             (None, Some(_)) => vec![Event::Created],
             (Some(_), None) => vec![Event::Deleted],
             (Some(old), Some(new)) => {

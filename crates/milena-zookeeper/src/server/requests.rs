@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Now, Server, Wants};
+use super::{Now, ResponseKind, Server};
 use crate::{
-    acl::{self, Id, may},
-    cluster::{Client, Cluster, Wish},
+    acl::{self, Id, perms},
+    cluster::{Client, Cluster, ClusterChange},
     error::Code,
     path,
     reply::{Reply, Step},
     request::Request,
     stat::Stat,
     tree::{Change, check_version, numbered},
-    view::Place,
-    watches::{ConnectionId, Of},
-    wishes::{self, Effect},
+    view::NodeKind,
+    watches::{ConnectionId, WatchKind},
+    writes::{self, Effect},
 };
 
 /// The client that sent a request.
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub connection: ConnectionId,
     pub session: i64,
     pub ends: Client,
@@ -28,50 +28,55 @@ pub(super) struct Asker {
 }
 
 /// The outcome of a request: an immediate response, or a cluster change to wait for.
-pub(super) enum Next {
+pub(super) enum Outcome {
     Reply(Reply),
-    Wait(Wish, Wants),
+    Wait(ClusterChange, ResponseKind),
 }
 
 impl<C: Cluster> Server<C> {
-    pub(super) fn handle(&mut self, asker: &Asker, request: Request<'_>, now: Now) -> Result<Next, Code> {
+    pub(super) fn handle(
+        &mut self,
+        requester: &Requester,
+        request: Request<'_>,
+        now: Now,
+    ) -> Result<Outcome, Code> {
         let reply = match request {
             Request::Create { .. }
             | Request::Delete { .. }
             | Request::SetData { .. }
             | Request::SetAcl { .. } => {
-                return self.write(asker, request, now);
+                return self.write(requester, request, now);
             }
             Request::Exists { path, watch } => {
                 if path.contains('\0') {
                     return Err(Code::BadArguments);
                 }
-                self.watch(asker, watch, path, Of::Data)?;
-                Reply::Stat(self.node(path, &asker.ends).ok_or(Code::NoNode)?.1)
+                self.watch(requester, watch, path, WatchKind::Data)?;
+                Reply::Stat(self.node(path, &requester.ends).ok_or(Code::NoNode)?.1)
             }
             Request::GetData { path, watch } => {
-                let (data, stat) = self.node(path, &asker.ends).ok_or(Code::NoNode)?;
-                self.check(path, asker, may::READ)?;
-                self.watch(asker, watch, path, Of::Data)?;
+                let (data, stat) = self.node(path, &requester.ends).ok_or(Code::NoNode)?;
+                self.check(path, requester, perms::READ)?;
+                self.watch(requester, watch, path, WatchKind::Data)?;
                 Reply::Data(data, stat)
             }
             Request::GetChildren { path, watch, wants_stat } => {
-                let (_, stat) = self.node(path, &asker.ends).ok_or(Code::NoNode)?;
-                self.check(path, asker, may::READ)?;
-                self.watch(asker, watch, path, Of::Children)?;
+                let (_, stat) = self.node(path, &requester.ends).ok_or(Code::NoNode)?;
+                self.check(path, requester, perms::READ)?;
+                self.watch(requester, watch, path, WatchKind::Children)?;
                 Reply::Children(self.children(path), wants_stat.then_some(stat))
             }
             Request::GetAcl { path } => {
-                let (_, stat) = self.node(path, &asker.ends).ok_or(Code::NoNode)?;
+                let (_, stat) = self.node(path, &requester.ends).ok_or(Code::NoNode)?;
                 let own = self.tree.get(path).map(|(content, _)| content.acl.clone());
                 Reply::Acl(own.unwrap_or_else(|| acl::open().into()), stat)
             }
             Request::Sync { path } => Reply::Path(Arc::from(path), None),
             Request::Ping => Reply::Done,
-            Request::Multi(steps) => Reply::Steps(self.transaction(asker, steps, now)),
+            Request::Multi(steps) => Reply::Steps(self.transaction(requester, steps, now)),
             Request::Auth { scheme, credentials } => {
                 let name = acl::identify(scheme, credentials)?;
-                if let Some(client) = self.connections.get_mut(&asker.connection)
+                if let Some(client) = self.connections.get_mut(&requester.connection)
                     && !client.names.contains(&name)
                 {
                     if client.names.len() >= acl::MAX_IDENTITIES {
@@ -82,69 +87,71 @@ impl<C: Cluster> Server<C> {
                 Reply::Done
             }
             Request::SetWatches { since, data, missing, children } => {
-                self.watch_again(asker, since, (data, missing, children))?;
+                self.restore_watches(requester, since, (data, missing, children))?;
                 Reply::Done
             }
             Request::Close => {
-                self.end_session(asker.session);
+                self.end_session(requester.session);
                 Reply::Done
             }
             Request::Check { .. } | Request::Unknown => return Err(Code::Unimplemented),
         };
-        Ok(Next::Reply(reply))
+        Ok(Outcome::Reply(reply))
     }
 
     /// Handles a write outside a transaction.
-    fn write(&mut self, asker: &Asker, request: Request<'_>, now: Now) -> Result<Next, Code> {
+    fn write(&mut self, requester: &Requester, request: Request<'_>, now: Now) -> Result<Outcome, Code> {
         let path = written(&request).unwrap_or_default();
-        let place = Place::of(path);
-        if matches!(place, Place::General | Place::Root) {
+        let place = NodeKind::of(path);
+        if matches!(place, NodeKind::ClientNode | NodeKind::Root) {
             self.zxid += 1;
-            let step = self.step(asker, request, now);
+            let step = self.step(requester, request, now);
             // Committing is safe after a failure, because a failed operation changes nothing.
-            self.tell_all();
-            return Ok(Next::Reply(match step? {
+            self.commit_and_notify();
+            return Ok(Outcome::Reply(match step? {
                 Step::Created(path, stat) => Reply::Path(path, stat),
                 Step::Written(stat) => Reply::Stat(stat),
                 Step::Deleted | Step::Checked | Step::Failed(_) => Reply::Done,
             }));
         }
         path::check(path)?;
-        let there = self.node(path, &asker.ends);
+        let there = self.node(path, &requester.ends);
         let (effect, wants) = match request {
             Request::Create { data, flags, wants_stat, .. } => {
                 let data = data.unwrap_or_default();
-                let effect = wishes::create(&self.cluster, &mut self.drafts, place, there.is_some(), data)?;
-                if place == Place::Notice && flags == 2 {
+                let effect = writes::create(&self.cluster, &mut self.drafts, place, there.is_some(), data)?;
+                if place == NodeKind::ConfigChange && flags == 2 {
                     self.notices = self.notices.wrapping_add(1);
                     let path = numbered(path, self.notices.wrapping_sub(1));
-                    return Ok(Next::Reply(Reply::Path(path, wants_stat.then(Stat::default))));
+                    return Ok(Outcome::Reply(Reply::Path(path, wants_stat.then(Stat::default))));
                 }
-                (effect, if wants_stat { Wants::PathAndStat } else { Wants::Path })
+                (effect, if wants_stat { ResponseKind::PathAndStat } else { ResponseKind::Path })
             }
             Request::SetData { data, version, .. } => {
                 check_version(version, there.ok_or(Code::NoNode)?.1.version)?;
                 let data = data.unwrap_or_default();
-                (wishes::set(&self.cluster, &mut self.drafts, place, data)?, Wants::Stat)
+                (writes::set(&self.cluster, &mut self.drafts, place, data)?, ResponseKind::Stat)
             }
             _ => return Err(if there.is_some() { Code::NoAuth } else { Code::NoNode }),
         };
-        let stat = || self.node(path, &asker.ends).map(|(_, stat)| stat).unwrap_or_default();
+        let stat = || self.node(path, &requester.ends).map(|(_, stat)| stat).unwrap_or_default();
         Ok(match (effect, wants) {
-            (Effect::Wish(wish), wants) => Next::Wait(wish, wants),
-            (Effect::Done, Wants::Path) => Next::Reply(Reply::Path(Arc::from(path), None)),
-            (Effect::Done, Wants::PathAndStat) => Next::Reply(Reply::Path(Arc::from(path), Some(stat()))),
-            (Effect::Done, Wants::Stat) => Next::Reply(Reply::Stat(stat())),
+            (Effect::ClusterChange(wish), wants) => Outcome::Wait(wish, wants),
+            (Effect::Done, ResponseKind::Path) => Outcome::Reply(Reply::Path(Arc::from(path), None)),
+            (Effect::Done, ResponseKind::PathAndStat) => {
+                Outcome::Reply(Reply::Path(Arc::from(path), Some(stat())))
+            }
+            (Effect::Done, ResponseKind::Stat) => Outcome::Reply(Reply::Stat(stat())),
         })
     }
 
     /// Runs the operations atomically.
-    fn transaction(&mut self, asker: &Asker, steps: Vec<Request<'_>>, now: Now) -> Vec<Step> {
+    fn transaction(&mut self, requester: &Requester, steps: Vec<Request<'_>>, now: Now) -> Vec<Step> {
         self.zxid += 1;
         let all = steps.len();
         let mut done = Vec::new();
         for step in steps {
-            match self.step(asker, step, now) {
+            match self.step(requester, step, now) {
                 Ok(step) => done.push(step),
                 Err(code) => {
                     self.tree.roll_back();
@@ -155,17 +162,17 @@ impl<C: Cluster> Server<C> {
                 }
             }
         }
-        self.tell_all();
+        self.commit_and_notify();
         done
     }
 
     /// Applies one operation to client-created nodes, alone or within a transaction.
-    fn step(&mut self, asker: &Asker, request: Request<'_>, now: Now) -> Result<Step, Code> {
-        let change = Change { client: &asker.names, zxid: self.zxid, ms: now.unix_ms };
+    fn step(&mut self, requester: &Requester, request: Request<'_>, now: Now) -> Result<Step, Code> {
+        let change = Change { client: &requester.names, zxid: self.zxid, ms: now.unix_ms };
         let path = written(&request).unwrap_or_default();
-        if !matches!(Place::of(path), Place::General | Place::Root) {
+        if !matches!(NodeKind::of(path), NodeKind::ClientNode | NodeKind::Root) {
             let Request::Check { version, .. } = request else { return Err(Code::Unimplemented) };
-            let (_, stat) = self.node(path, &asker.ends).ok_or(Code::NoNode)?;
+            let (_, stat) = self.node(path, &requester.ends).ok_or(Code::NoNode)?;
             return check_version(version, stat.version).map(|()| Step::Checked);
         }
         match request {
@@ -177,9 +184,9 @@ impl<C: Cluster> Server<C> {
                     3 => (true, true),
                     _ => return Err(Code::BadArguments),
                 };
-                self.make_room()?;
+                self.check_byte_limit()?;
                 let data = data.map(Bytes::copy_from_slice);
-                let owner = if owned { asker.session } else { 0 };
+                let owner = if owned { requester.session } else { 0 };
                 let path = self.tree.create(path, data, acl, (owner, sequential), change)?;
                 let stat = wants_stat.then(|| self.tree.get(&path).map(|(_, stat)| stat).unwrap_or_default());
                 Ok(Step::Created(path, stat))
@@ -188,7 +195,7 @@ impl<C: Cluster> Server<C> {
                 self.tree.delete(path, version, change).map(|()| Step::Deleted)
             }
             Request::SetData { path, data, version } => {
-                self.make_room()?;
+                self.check_byte_limit()?;
                 let data = data.map(Bytes::copy_from_slice);
                 self.tree.set_data(path, data, version, change).map(Step::Written)
             }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    Broker, Client, Cluster, Code, Config, ConnectionId, Endpoint, Limits, Now, Output, Partition,
-    PartitionState, Server, Wish, acl,
+    Broker, Client, Cluster, ClusterChange, Code, Config, ConnectionId, Endpoint, Limits, Now, Output,
+    Partition, PartitionState, Server, acl,
     jute::{Frame, Reader},
 };
 
@@ -69,7 +69,7 @@ impl Cluster for Fake {
 }
 
 /// A server with a manual clock and a record of its output.
-pub struct Desk {
+pub struct Harness {
     pub server: Server<Fake>,
     pub now: Duration,
     sent: Vec<Output>,
@@ -77,7 +77,7 @@ pub struct Desk {
 
 /// Something that a client receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum Received {
     /// A response: xid, error code and body.
     Answer(i32, i32, Vec<u8>),
     /// A watch event: type and path.
@@ -86,11 +86,11 @@ pub enum Heard {
     Closed,
 }
 
-impl Desk {
-    pub fn new(cluster: Fake) -> Desk {
+impl Harness {
+    pub fn new(cluster: Fake) -> Harness {
         let limits = Limits { nodes: 1000, bytes: 1 << 20 };
         let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
-        Desk { server: Server::new(cluster, limits, 5, now), now: Duration::ZERO, sent: Vec::new() }
+        Harness { server: Server::new(cluster, limits, 5, now), now: Duration::ZERO, sent: Vec::new() }
     }
 
     pub fn time(&self) -> Now {
@@ -121,7 +121,7 @@ impl Desk {
         id: ConnectionId,
         kind: i32,
         write: impl FnOnce(&mut Frame),
-        fulfil: impl FnOnce(&mut Server<Fake>, &Wish) -> Result<(), Code>,
+        fulfil: impl FnOnce(&mut Server<Fake>, &ClusterChange) -> Result<(), Code>,
     ) -> Result<Vec<u8>, i32> {
         let mut frame = Frame::new();
         write(frame.int(77).int(kind));
@@ -171,23 +171,23 @@ impl Desk {
     }
 
     /// Returns what a connection has received since the last call.
-    pub fn heard(&mut self, id: ConnectionId) -> Vec<Heard> {
+    pub fn heard(&mut self, id: ConnectionId) -> Vec<Received> {
         self.sent.extend(self.server.take_output());
         let is_own =
             |output: &mut Output| matches!(output, Output::Send(to, _) | Output::Close(to) if *to == id);
         self.sent
             .extract_if(.., is_own)
             .map(|output| match output {
-                Output::Close(_) => Heard::Closed,
+                Output::Close(_) => Received::Closed,
                 Output::Send(_, frame) => {
                     let mut reader = Reader::new(&frame[4..]);
                     let (xid, _, error) = (reader.int().unwrap(), reader.long(), reader.int().unwrap());
                     match xid {
                         -1 => {
                             let (kind, _) = (reader.int().unwrap(), reader.int());
-                            Heard::Event(kind, reader.text().unwrap().to_owned())
+                            Received::Event(kind, reader.text().unwrap().to_owned())
                         }
-                        _ => Heard::Answer(xid, error, reader.rest().to_vec()),
+                        _ => Received::Answer(xid, error, reader.rest().to_vec()),
                     }
                 }
             })

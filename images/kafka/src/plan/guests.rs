@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::listeners::{Address, endpoints};
 
 /// Maximum number of guests. One process runs at most 100 brokers, including the host's.
-const MOST_GUESTS: usize = 99;
+const MAX_GUESTS: usize = 99;
 
 /// The per-broker configuration of a guest.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,14 +34,14 @@ impl Guest {
 
 /// Guests by broker ID. The value is `None` if the host has the broker's data but its container has not
 /// connected yet.
-pub type Known = BTreeMap<i32, Option<Guest>>;
+pub type KnownGuests = BTreeMap<i32, Option<Guest>>;
 
 /// The guests of a host.
 pub struct Guests {
     host: i32,
     /// The host's listener names, sorted.
     listeners: Vec<String>,
-    known: Known,
+    known: KnownGuests,
     /// Number of open connections per guest. A restarted container may reconnect before its old connection is
     /// seen to close.
     connections: BTreeMap<i32, usize>,
@@ -56,7 +56,7 @@ impl Guests {
     }
 
     /// Returns all known guests.
-    pub fn known(&self) -> &Known {
+    pub fn known(&self) -> &KnownGuests {
         &self.known
     }
 
@@ -84,8 +84,8 @@ impl Guests {
         if id == self.host || (self.is_present(id) && !is_same(&id)) {
             return Err(format!("another container has the id {id}"));
         }
-        if self.known.len() >= MOST_GUESTS && !self.known.contains_key(&id) {
-            return Err(format!("a cluster of containers has at most {} brokers", MOST_GUESTS + 1));
+        if self.known.len() >= MAX_GUESTS && !self.known.contains_key(&id) {
+            return Err(format!("a cluster of containers has at most {} brokers", MAX_GUESTS + 1));
         }
         self.known.insert(id, Some(guest));
         *self.connections.entry(id).or_default() += 1;
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_one_containers() {
+    fn broker_id_belongs_to_one_container() {
         let mut guests = guests(&[]);
         assert_eq!(guests.admit(Some(2), guest("a")), Ok(2));
         assert_eq!(guests.admit(Some(2), guest("b")), Err("another container has the id 2".to_owned()));
@@ -125,11 +125,11 @@ mod tests {
         guests.note_left(2);
         assert!(!guests.is_present(2));
         assert_eq!(guests.admit(Some(2), guest("b")), Ok(2));
-        assert_eq!(guests.known(), &Known::from([(2, Some(guest("b")))]));
+        assert_eq!(guests.known(), &KnownGuests::from([(2, Some(guest("b")))]));
     }
 
     #[test]
-    fn a_container_without_an_id_gets_one_that_is_free() {
+    fn container_without_id_gets_a_free_id() {
         let mut guests = guests(&[3]);
         assert!(!guests.are_complete(1));
         let ids = ["a", "b", "c", "b"].map(|host| guests.admit(None, guest(host)).unwrap());
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn other_listeners_are_refused_and_words_are_read_back() {
+    fn mismatched_listeners_are_rejected_and_encoding_round_trips() {
         let other = Guest::from_words("PLAINTEXT://[::1]:9092", "").unwrap();
         assert!(guests(&[]).admit(None, other.clone()).unwrap_err().ends_with("INNER, OUTER"));
         assert_eq!(other.to_words(), "PLAINTEXT://[::1]:9092\t");

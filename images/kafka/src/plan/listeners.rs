@@ -117,7 +117,7 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
         return Ok((Vec::new(), controller));
     }
     if given.is_empty() {
-        given = usual_listeners(settings, &mut advertised);
+        given = default_listeners(settings, &mut advertised);
     }
     if let Some((name, _)) = advertised.iter().find(|(name, _)| !given.iter().any(|(known, _)| known == name))
     {
@@ -149,7 +149,7 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
 }
 
 /// Returns the listeners that the Kafka images use if `listeners` is not set.
-fn usual_listeners(
+fn default_listeners(
     settings: &mut Settings,
     advertised: &mut Vec<(String, Address)>,
 ) -> Vec<(String, Address)> {

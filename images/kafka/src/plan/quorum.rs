@@ -9,16 +9,16 @@ use super::listeners::Address;
 use crate::settings::{Settings, list};
 
 /// Kafka's default for `zookeeper.connection.timeout.ms`.
-const ZOOKEEPER_PATIENCE: Duration = Duration::from_secs(18);
+const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(18);
 /// Shorter timeout for a broker that appears to be the only one. Its ZooKeeper may have been removed from the
 /// Compose file, for example.
-const SINGLE_BROKERS_PATIENCE: Duration = Duration::from_secs(3);
+const SINGLE_BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Config keys that imply a minimum number of brokers.
 const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "default.replication.factor"];
 
 /// The rendezvous point, where the containers of a cluster find out which of them is the host.
 #[derive(Clone, Debug, PartialEq)]
-pub struct MeetingPoint {
+pub struct Rendezvous {
     /// The address of the first controller or the first ZooKeeper server.
     pub address: Address,
     /// The ZooKeeper chroot path, which may be empty. `None` if the rendezvous point is a controller.
@@ -35,7 +35,7 @@ pub enum Role {
     /// rendezvous point.
     Host,
     /// The host or a guest, as decided at the rendezvous point.
-    Member(MeetingPoint),
+    Member(Rendezvous),
     /// A controller without a broker.
     Controller,
 }
@@ -65,8 +65,8 @@ impl Quorum {
         let first = voters.first().map(|(_, address)| address.clone());
         let first = first.or_else(|| list(&servers).min().and_then(Address::parse));
         // The only server of a quorum may be listed under a name that it does not recognize as its own.
-        let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKERS_PATIENCE);
-        let at_first = |address| Role::Member(MeetingPoint { address, chroot: None, patience });
+        let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKER_TIMEOUT);
+        let at_first = |address| Role::Member(Rendezvous { address, chroot: None, patience });
         let is_first = voters.first().is_some_and(|(first, _)| *first == id);
         let role = match (has("broker"), has("controller")) {
             (false, true) => Role::Controller,
@@ -87,7 +87,7 @@ impl Quorum {
 
 /// Parses `zookeeper.connect`, such as `a:2181,b:2181/kafka`. Every container picks the same server,
 /// regardless of their order.
-fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<MeetingPoint>, String> {
+fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<Rendezvous>, String> {
     let Some(text) = settings.take("zookeeper.connect") else { return Ok(None) };
     let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
     let with_port =
@@ -100,12 +100,12 @@ fn zookeeper(settings: &mut Settings, id: Option<i32>) -> Result<Option<MeetingP
     let patience = match id {
         // Testcontainers starts ZooKeeper in the broker's container.
         Some(1) if address.is_loopback() => Some(Duration::ZERO),
-        Some(1) if settings.get(of_offsets) == Some("1") => Some(SINGLE_BROKERS_PATIENCE),
-        Some(1) | None => Some(given.map_or(ZOOKEEPER_PATIENCE, Duration::from_millis)),
+        Some(1) if settings.get(of_offsets) == Some("1") => Some(SINGLE_BROKER_TIMEOUT),
+        Some(1) | None => Some(given.map_or(ZOOKEEPER_TIMEOUT, Duration::from_millis)),
         Some(_) => None,
     };
     let chroot = Some(chroot.trim_end_matches('/').to_owned());
-    Ok(Some(MeetingPoint { address, chroot, patience }))
+    Ok(Some(Rendezvous { address, chroot, patience }))
 }
 
 /// Parses a voter such as `1@kafka:9093`, optionally followed by a directory ID as in Bitnami's image.

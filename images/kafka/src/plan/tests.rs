@@ -13,7 +13,7 @@ fn plan_in(variables: &str, files: &[(&str, &str)], mounts: &[&str]) -> Result<P
     };
     let mounts: Vec<String> = mounts.iter().map(|mount| (*mount).to_owned()).collect();
     let exists = |path: &str| files.iter().any(|(name, _)| *name == path);
-    Plan::new(settings, &Surroundings { read: &read, exists: &exists, mounts: &mounts })
+    Plan::new(settings, &FileSystem { read: &read, exists: &exists, mounts: &mounts })
 }
 
 fn plan(variables: &str) -> Plan {
@@ -30,7 +30,7 @@ fn users(plan: &Plan) -> String {
 }
 
 #[test]
-fn listeners_are_those_that_each_image_would_have() {
+fn listeners_match_each_image() {
     for (variables, expected) in [
         ("", "PLAINTEXT :9092 as localhost:9092"),
         ("ALLOW_PLAINTEXT_LISTENER=yes", "PLAINTEXT :9092 as :9092"),
@@ -56,7 +56,7 @@ fn listeners_are_those_that_each_image_would_have() {
 }
 
 #[test]
-fn what_has_no_meaning_is_named_in_one_line_without_its_value() {
+fn ignored_configs_are_listed_without_values() {
     let plan = plan(
         "KAFKA_AUTO_CREATE_TOPICS_ENABLE=false
          KAFKA_NUM_PARTITIONS=2
@@ -73,7 +73,7 @@ fn what_has_no_meaning_is_named_in_one_line_without_its_value() {
 }
 
 #[test]
-fn a_number_that_an_older_kafka_took_does_not_keep_the_broker_from_starting() {
+fn out_of_range_number_does_not_prevent_startup() {
     let plan = plan("KAFKA_LOG_SEGMENT_BYTES=1024");
     assert!(
         plan.notes[0].starts_with("KAFKA_LOG_SEGMENT_BYTES is ignored")
@@ -82,7 +82,7 @@ fn a_number_that_an_older_kafka_took_does_not_keep_the_broker_from_starting() {
 }
 
 #[test]
-fn data_is_where_the_volume_is() {
+fn data_directory_follows_the_mounted_volume() {
     for (variables, mount, expected) in [
         ("", "/tmp", "/var/lib/kafka/data"),
         ("KAFKA_CFG_NODE_ID=0", "/", "/bitnami/kafka/data"),
@@ -160,7 +160,7 @@ fn stores_are_found_where_each_image_has_them() {
 }
 
 #[test]
-fn what_cannot_work_says_what_can() {
+fn unsupported_config_gives_a_helpful_error() {
     let both = "KAFKA_PROCESS_ROLES=broker,controller\nKAFKA_CONTROLLER_QUORUM_VOTERS";
     for (variables, words) in [
         ("KAFKA_LISTENERS=kafka:9092", "NAME://HOST:PORT"),
@@ -196,7 +196,7 @@ fn what_cannot_work_says_what_can() {
 }
 
 #[test]
-fn containers_know_where_they_meet_and_how_many_to_expect() {
+fn rendezvous_and_expected_brokers_are_derived() {
     let voters = "KAFKA_CONTROLLER_QUORUM_VOTERS=7@c:9093,1@a:9093,3@b:9093";
     let servers = "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS";
     let (both, broker) = ("KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_PROCESS_ROLES=broker");
@@ -227,7 +227,7 @@ fn containers_know_where_they_meet_and_how_many_to_expect() {
 }
 
 #[test]
-fn what_works_otherwise_than_in_kafka_is_warned_of() {
+fn differences_from_kafka_produce_warnings() {
     for (variables, words) in [
         (
             "KAFKA_LISTENERS=SSL://:9092\nKAFKA_SSL_CLIENT_AUTH=requested",
@@ -246,16 +246,16 @@ fn what_works_otherwise_than_in_kafka_is_warned_of() {
 }
 
 #[test]
-fn no_data_is_left_out_without_a_word() {
+fn existing_data_is_never_ignored_silently() {
     let data = [("/var/lib/kafka/data/meta.properties", "")];
     let past = |files| plan_in("", files, &[]).unwrap().past;
-    assert_eq!(past(&data), Past::Data("/var/lib/kafka/data".to_owned()));
-    assert_eq!(past(&[("/var/lib/kafka/data/milena-guest", "id\n")]), Past::Guest("id".to_owned()));
+    assert_eq!(past(&data), VolumeHistory::Data("/var/lib/kafka/data".to_owned()));
+    assert_eq!(past(&[("/var/lib/kafka/data/milena-guest", "id\n")]), VolumeHistory::Guest("id".to_owned()));
     assert!(plan_in("", &data, &["/bitnami"]).unwrap().notes[0].contains("is not read"));
 }
 
 #[test]
-fn no_listener_trusts_the_authorities_of_another() {
+fn listeners_with_different_truststores_are_rejected() {
     let trusted = |more: &str| {
         let variables = format!(
             "KAFKA_LISTENERS=INT://:9092,EXT://:9093
@@ -278,7 +278,7 @@ fn no_listener_trusts_the_authorities_of_another() {
 
 proptest! {
     #[test]
-    fn no_variables_panic(
+    fn arbitrary_variables_do_not_panic(
         values in prop::collection::vec("(SSL|SASL_SSL|://|:|9092|,|@|-?2147483647|é|\\[|\"|=|;|\\{|/|\\*|user_|\\\\| ){0,12}", 4),
     ) {
         let _ = jaas::users(&values.concat());

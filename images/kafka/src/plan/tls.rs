@@ -1,6 +1,6 @@
 //! Locates the keystore and truststore and their passwords.
 
-use super::{Surroundings, listeners::Listener};
+use super::{FileSystem, listeners::Listener};
 use crate::settings::Settings;
 
 /// Directory in which the Apache and Confluent images resolve `…_FILENAME` and `…_CREDENTIALS`.
@@ -33,7 +33,7 @@ pub struct Stores {
 pub fn take_from(
     settings: &mut Settings,
     listeners: &mut [Listener],
-    around: &Surroundings<'_>,
+    file_system: &FileSystem<'_>,
     notes: &mut Vec<String>,
 ) -> Result<Stores, String> {
     let Some(first) = listeners.iter().find(|listener| listener.has_tls()).cloned() else {
@@ -54,7 +54,7 @@ pub fn take_from(
         }
     }
     let of_bitnami = settings.take("certificate.password").unwrap_or_default();
-    let mut finder = Finder { said: settings.clone(), settings, listener: &first, around, of_bitnami };
+    let mut finder = Finder { said: settings.clone(), settings, listener: &first, file_system, of_bitnami };
     let keys = finder.store("keystore", &["key", "certificate.chain"])?;
     let mut asking = listeners.iter().filter(|listener| listener.requires_certificate);
     let Some(one) = asking.next() else { return Ok(Stores { keys, trusted: None }) };
@@ -102,7 +102,7 @@ struct Finder<'a> {
     /// A copy of the config before any key was consumed, because several listeners read the same keys.
     said: Settings,
     listener: &'a Listener,
-    around: &'a Surroundings<'a>,
+    file_system: &'a FileSystem<'a>,
     /// Bitnami's single password for all stores.
     of_bitnami: String,
 }
@@ -118,7 +118,7 @@ impl Finder<'_> {
     fn password(&mut self, of: &str) -> Result<Option<String>, String> {
         let (said, file) = (self.take(&format!("{of}.password")), self.take(&format!("{of}.credentials")));
         let read =
-            |file| self.around.text(&format!("{SECRETS}/{file}")).map(|text| text.trim_end().to_owned());
+            |file| self.file_system.text(&format!("{SECRETS}/{file}")).map(|text| text.trim_end().to_owned());
         said.map(Ok).or_else(|| file.map(read)).transpose()
     }
 
@@ -139,7 +139,7 @@ impl Finder<'_> {
                     self.listener.name
                 ));
             }
-            Some(file) => Some(((self.around.read)(&file)?, file)),
+            Some(file) => Some(((self.file_system.read)(&file)?, file)),
             None if texts.is_empty() => self.store_of_bitnami(kind),
             None => Some((texts.join("\n").replace("\\n", "\n").into_bytes(), format!("ssl.{kind}"))),
         };
@@ -149,7 +149,7 @@ impl Finder<'_> {
     fn store_of_bitnami(&self, kind: &str) -> Option<(Vec<u8>, String)> {
         BITNAMI_CERTIFICATES.into_iter().find_map(|dir| {
             let name = format!("{dir}/kafka.{kind}");
-            let read = |ending: &str| (self.around.read)(&format!("{name}.{ending}")).ok();
+            let read = |ending: &str| (self.file_system.read)(&format!("{name}.{ending}")).ok();
             let pem = || Some([read("pem")?, b"\n".to_vec(), read("key").unwrap_or_default()].concat());
             read("jks").or_else(pem).map(|bytes| (bytes, format!("{name}.*")))
         })

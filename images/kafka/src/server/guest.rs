@@ -9,14 +9,15 @@ use tokio::{
 };
 
 use super::{
-    meeting::{Meeting, PRECEDENCE},
-    orders::read_line,
-    sockets::{RECONNECT_PAUSE, ask, attend_to_each, bind, connect, relay, write_line},
-    tell_started, znodes,
+    control::read_line,
+    election::{CLAIM_DELAY, HostElection},
+    log_started,
+    sockets::{RECONNECT_PAUSE, ask, bind, connect, relay, spawn_accept_loop, write_line},
+    znodes,
 };
 use crate::{
-    Done,
-    plan::{GUEST_NOTE, Past, Plan, guests::Guest, listeners::Address, quorum::MeetingPoint},
+    CliResult,
+    plan::{GUEST_MARKER, Plan, VolumeHistory, guests::Guest, listeners::Address, quorum::Rendezvous},
     state,
 };
 
@@ -24,16 +25,16 @@ use crate::{
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Acts as a guest for the container's lifetime. Returns `Ok` only if this container becomes the host.
-pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut Meeting) -> Done {
+pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut HostElection) -> CliResult {
     let (mut claim_after, mut directory) = match &plan.past {
-        Past::Guest(directory) => (None, directory.clone()),
-        Past::None if !(plan.has_id && plan.id == 1) => (Some(PRECEDENCE), String::new()),
+        VolumeHistory::Guest(directory) => (None, directory.clone()),
+        VolumeHistory::None if !(plan.has_id && plan.id == 1) => (Some(CLAIM_DELAY), String::new()),
         _ => (Some(Duration::ZERO), String::new()),
     };
     // The host's address and this broker's ID, set once the ports are open.
     let mut joined: Option<watch::Sender<(Address, i32)>> = None;
-    while let Some(host) = meeting.find_host(claim_after).await {
-        if let Past::Data(dir) = &plan.past {
+    while let Some(host) = election.find_host(claim_after).await {
+        if let VolumeHistory::Data(dir) = &plan.past {
             return Err(format!(
                 "{dir} has data that would be ignored, because the container at {host} stores the data of all brokers. \
                  If that container started empty, start it after this one, with an empty volume. To migrate topics that \
@@ -41,7 +42,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
             )
             .into());
         }
-        let listeners = plan.listeners_known_as(meeting.own_ip);
+        let listeners = plan.listeners_known_as(election.own_ip);
         let advertised = listeners.iter().map(|one| (one.name.clone(), one.advertised.clone())).collect();
         let guest = Guest { advertised, rack: plan.rack.clone() };
         let id = if plan.has_id { plan.id.to_string() } else { String::new() };
@@ -63,10 +64,10 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
                         );
                     }
                     (claim_after, directory) = (None, of_host.to_owned());
-                    note_guest(plan, &directory);
+                    write_guest_marker(plan, &directory);
                     joined = Some(open_ports(plan, (host, id)).await?);
-                    znodes::list_broker(point, id, &listeners);
-                    tell_started(plan, id);
+                    znodes::register_broker(point, id, &listeners);
+                    log_started(plan, id);
                 }
             }
             // The host sends nothing unsolicited, so a read completes only when the host exits.
@@ -81,9 +82,9 @@ pub async fn serve_unless_host(plan: &Plan, point: &MeetingPoint, meeting: &mut 
 
 /// Records the host's data directory ID, so that after a restart this container waits for that host instead
 /// of starting an empty cluster.
-fn note_guest(plan: &Plan, directory: &str) {
+fn write_guest_marker(plan: &Plan, directory: &str) {
     let Some(dir) = plan.data_dirs.first().map(Path::new) else { return };
-    if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_NOTE), directory)) {
+    if let Err(error) = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join(GUEST_MARKER), directory)) {
         say!(
             "milena: WARNING: cannot write to {}: {error}. Always start this container after the container that runs its broker",
             dir.display()
@@ -91,11 +92,11 @@ fn note_guest(plan: &Plan, directory: &str) {
     }
 }
 
-async fn open_ports(plan: &Plan, first: (Address, i32)) -> Done<watch::Sender<(Address, i32)>> {
+async fn open_ports(plan: &Plan, first: (Address, i32)) -> CliResult<watch::Sender<(Address, i32)>> {
     let joined = watch::Sender::new(first);
     for listener in &plan.listeners {
         let (joined, name) = (joined.subscribe(), listener.name.clone());
-        attend_to_each(bind(&listener.address).await?, move |client| {
+        spawn_accept_loop(bind(&listener.address).await?, move |client| {
             let (host, id) = joined.borrow().clone();
             let line = format!("client\t{id}\t{name}");
             async move {

@@ -17,17 +17,18 @@ use tokio::{
 
 use super::{
     Event, StopSignals,
+    control::ControlRequest,
     launch::{Broker, Launch, free_ports, program},
-    orders::Order,
+    log_as_kafka, log_started,
     peers::PeerPort,
-    sockets::{attend_to_each, bind, on_loopback},
-    tell_as_kafka, tell_started, znodes,
+    sockets::{bind, on_loopback, spawn_accept_loop},
+    znodes,
 };
 use crate::{
-    Done,
+    CliResult,
     plan::{
         Plan,
-        guests::{Guest, Guests, Known},
+        guests::{Guest, Guests, KnownGuests},
         listeners::{endpoints, open_address},
         quorum::Role,
     },
@@ -35,7 +36,7 @@ use crate::{
 
 /// Maximum wait for the expected guests before the first start, so that early topic creations find enough
 /// brokers.
-const GATHERING: Duration = Duration::from_secs(5);
+const GUEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of the broker process.
 enum Phase {
@@ -46,7 +47,7 @@ enum Phase {
     /// Stopping in order to start again.
     Restarting,
     /// Stopping, after which the container exits with this result.
-    Ending(Done),
+    Ending(CliResult),
 }
 
 struct Host<'a> {
@@ -59,11 +60,11 @@ struct Host<'a> {
     broker: Option<Broker>,
     phase: Phase,
     /// The guests that the process was started with. `running` is the subset whose brokers are running.
-    started: Known,
+    started: KnownGuests,
     running: BTreeSet<i32>,
     has_served: bool,
     /// Control requests to complete when the process is ready again.
-    waiting: Vec<Order>,
+    waiting: Vec<ControlRequest>,
 }
 
 /// Runs the brokers until the container stops. `own_ip` is the address at which other containers reach it, if
@@ -73,7 +74,7 @@ pub async fn serve(
     (peers, own_ip): (Arc<PeerPort>, Option<IpAddr>),
     mut signals: StopSignals,
     (events, mut happened): (mpsc::UnboundedSender<Event>, mpsc::UnboundedReceiver<Event>),
-) -> Done {
+) -> CliResult {
     let names = plan.listeners.iter().map(|listener| listener.name.clone()).collect();
     let mut host = Host {
         plan,
@@ -83,8 +84,8 @@ pub async fn serve(
         launch: Launch::prepare(plan)?,
         guests: Guests::new(plan.id, names, guests_with_data(plan)),
         broker: None,
-        phase: Phase::Gathering(Instant::now() + GATHERING),
-        started: Known::new(),
+        phase: Phase::Gathering(Instant::now() + GUEST_WAIT),
+        started: KnownGuests::new(),
         running: BTreeSet::new(),
         has_served: false,
         waiting: Vec::new(),
@@ -116,10 +117,10 @@ fn guests_with_data(plan: &Plan) -> Vec<i32> {
 }
 
 impl Host<'_> {
-    fn apply_event(&mut self, event: Event) -> Done {
+    fn apply_event(&mut self, event: Event) -> CliResult {
         match event {
-            Event::Serves if matches!(self.phase, Phase::Starting) => self.phase = Phase::Serving,
-            Event::Serves => {}
+            Event::Ready if matches!(self.phase, Phase::Starting) => self.phase = Phase::Serving,
+            Event::Ready => {}
             Event::Stop(outcome) => self.stop_process(Phase::Ending(outcome)),
             Event::Ended => {
                 self.broker.take().map_or(Ok(()), |mut broker| broker.wait())?;
@@ -134,12 +135,12 @@ impl Host<'_> {
                 }
             }
             Event::Leaves(id) => self.guests.note_left(id),
-            Event::Order(order) => self.carry_out(order),
+            Event::ControlRequest(order) => self.handle_request(order),
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, order: Order) {
+    fn handle_request(&mut self, order: ControlRequest) {
         match order.text.split_once(' ').unwrap_or((&order.text, "")) {
             ("stop", _) => {
                 self.stop_process(Phase::Ending(Ok(())));
@@ -170,7 +171,7 @@ impl Host<'_> {
     }
 
     /// Starts and stops brokers so that exactly those of the connected containers run.
-    async fn adjust_brokers(&mut self) -> Done {
+    async fn adjust_brokers(&mut self) -> CliResult {
         match self.phase {
             Phase::Gathering(end)
                 if self.guests.are_complete(self.plan.quorum.expected_brokers) || Instant::now() >= end =>
@@ -183,18 +184,18 @@ impl Host<'_> {
                 let present: BTreeSet<i32> =
                     self.started.keys().copied().filter(|id| self.guests.is_present(*id)).collect();
                 for id in present.symmetric_difference(&self.running) {
-                    self.order_broker(if present.contains(id) { "start" } else { "stop" }, *id).await;
+                    self.run_broker_command(if present.contains(id) { "start" } else { "stop" }, *id).await;
                 }
                 self.running = present;
                 self.publish_routes();
-                self.tell_serving();
+                self.announce_ready();
             }
             _ => {}
         }
         Ok(())
     }
 
-    async fn start_process(&mut self) -> Done {
+    async fn start_process(&mut self) -> CliResult {
         if self.started.is_empty() && !self.guests.known().is_empty() {
             self.take_over_ports().await?;
         }
@@ -224,7 +225,7 @@ impl Host<'_> {
 
     /// Binds the container's listener ports and proxies them to the brokers, which move to loopback ports
     /// when the first guest joins.
-    async fn take_over_ports(&self) -> Done {
+    async fn take_over_ports(&self) -> CliResult {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {
             say!(
@@ -233,9 +234,9 @@ impl Host<'_> {
         }
         for own in &self.plan.listeners {
             let (peers, id, name) = (self.peers.clone(), self.plan.id, own.name.clone());
-            attend_to_each(bind(&own.address).await?, move |client| {
+            spawn_accept_loop(bind(&own.address).await?, move |client| {
                 let (peers, name) = (peers.clone(), name.clone());
-                async move { peers.lead_to_broker(client, id, &name).await }
+                async move { peers.proxy_to_broker(client, id, &name).await }
             });
         }
         Ok(())
@@ -251,21 +252,21 @@ impl Host<'_> {
         self.peers.routes.send_replace(Some(routes.collect()));
     }
 
-    fn tell_serving(&mut self) {
+    fn announce_ready(&mut self) {
         if !mem::replace(&mut self.has_served, true) {
             if let Role::Member(point) = &self.plan.quorum.role {
-                znodes::list_broker(point, self.plan.id, &self.plan.listeners_known_as(self.own_ip));
+                znodes::register_broker(point, self.plan.id, &self.plan.listeners_known_as(self.own_ip));
             }
-            tell_started(self.plan, self.plan.id);
+            log_started(self.plan, self.plan.id);
         }
         for order in self.waiting.drain(..) {
             // Testcontainers for Rust waits for this line after it changes the advertised listeners.
-            tell_as_kafka(self.plan.id, "Checking need to trigger auto leader balancing");
+            log_as_kafka(self.plan.id, "Checking need to trigger auto leader balancing");
             order.answer(Ok(String::new()));
         }
     }
 
-    async fn order_broker(&self, verb: &str, id: i32) {
+    async fn run_broker_command(&self, verb: &str, id: i32) {
         let mut command = Command::new(program("milena-broker"));
         command
             .args([verb, &id.to_string(), "--data-dir", &self.plan.data_dirs.join(",")])

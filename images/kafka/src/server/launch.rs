@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use super::Event;
 use crate::{
-    Done, keystore,
+    CliResult, keystore,
     plan::{
         Plan,
         guests::Guest,
@@ -29,11 +29,11 @@ use crate::{
 };
 
 /// The UID used by the Apache and Confluent images.
-const USUAL_USER: u32 = 1000;
+const DEFAULT_UID: u32 = 1000;
 /// The last line of the broker's startup banner, printed once all ports accept connections.
-const END_OF_GREETING: &str = "Stop with Ctrl-C";
+const END_OF_BANNER: &str = "Stop with Ctrl-C";
 /// Prefixes of banner lines that are meant for interactive use and are hidden in a container.
-const LAPTOP_HINTS: [&str; 5] = ["Try ", "or ", "and ", "Watch ", "Listener "];
+const INTERACTIVE_HINTS: [&str; 5] = ["Try ", "or ", "and ", "Watch ", "Listener "];
 /// Variables for the web console and schema registry addresses, each with the prefix of its banner line.
 /// Unless they are set, the default ports stay free, because a container may share its network namespace.
 const OTHER_PORTS: [(&str, &str); 2] =
@@ -60,7 +60,7 @@ pub struct Launch {
 
 impl Launch {
     /// Creates the data directories and writes the TLS stores as PEM files.
-    pub fn prepare(plan: &Plan) -> Done<Launch> {
+    pub fn prepare(plan: &Plan) -> CliResult<Launch> {
         let (mut config, owner) = (plan.config.clone(), take_data_dirs(&plan.data_dirs)?);
         config.insert("log.dirs".to_owned(), plan.data_dirs.join(","));
         for (kind, store) in [("keystore", &plan.stores.keys), ("truststore", &plan.stores.trusted)] {
@@ -148,7 +148,7 @@ pub fn socket_address(address: &Address) -> SocketAddr {
 }
 
 /// Finds `count` consecutive free ports below the ephemeral range, and returns the first.
-pub fn free_ports(count: u16) -> Done<u16> {
+pub fn free_ports(count: u16) -> CliResult<u16> {
     let is_free = |first: &u16| {
         (*first..first.saturating_add(count))
             .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
@@ -159,7 +159,7 @@ pub fn free_ports(count: u16) -> Done<u16> {
 
 /// Creates the data directories. When running as root, returns their owner for the broker to run as, because
 /// the Kafka images use different UIDs.
-fn take_data_dirs(dirs: &[String]) -> Done<Option<(u32, u32)>> {
+fn take_data_dirs(dirs: &[String]) -> CliResult<Option<(u32, u32)>> {
     for dir in dirs {
         fs::create_dir_all(dir)
             .map_err(|error| format!("cannot create the data directory {dir}: {error}"))?;
@@ -169,7 +169,7 @@ fn take_data_dirs(dirs: &[String]) -> Done<Option<(u32, u32)>> {
         return Ok(Some((data.uid(), data.gid())));
     }
     let known = fs::metadata(first).ok().filter(|dir| dir.uid() != 0);
-    let (user, group) = known.map_or((USUAL_USER, USUAL_USER), |dir| (dir.uid(), dir.gid()));
+    let (user, group) = known.map_or((DEFAULT_UID, DEFAULT_UID), |dir| (dir.uid(), dir.gid()));
     // This can fail: some file systems have no ownership, and some containers have only one UID.
     let is_given = dirs.iter().all(|dir| chown(dir, Some(user), Some(group)).is_ok());
     Ok(is_given.then_some((user, group)))
@@ -181,7 +181,7 @@ pub fn program(name: &str) -> PathBuf {
 }
 
 /// Starts one of this program's scripts in the background.
-pub fn in_background(script: &str, words: &[String]) -> Done {
+pub fn in_background(script: &str, words: &[String]) -> CliResult {
     let mut command = Command::new(program("milena-kafka"));
     let started =
         command.arg(script).args(words).stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).spawn();
@@ -193,7 +193,7 @@ pub struct Broker(Child);
 
 impl Broker {
     /// Starts the process. `events` is notified when it is ready and when it exits.
-    pub fn start(launch: &Launch, events: mpsc::UnboundedSender<Event>) -> Done<Broker> {
+    pub fn start(launch: &Launch, events: mpsc::UnboundedSender<Event>) -> CliResult<Broker> {
         let mut command = Command::new(program("milena-broker"));
         // Use environment variables, because passwords on the command line are visible to everyone. The
         // user's own `MILENA_*` values take precedence.
@@ -214,7 +214,7 @@ impl Broker {
                 command.env(variable, lines.join("\n"));
             }
         }
-        let mut hidden = LAPTOP_HINTS.to_vec();
+        let mut hidden = INTERACTIVE_HINTS.to_vec();
         for (variable, line) in
             OTHER_PORTS.into_iter().filter(|(variable, _)| env::var_os(variable).is_none())
         {
@@ -231,8 +231,8 @@ impl Broker {
         thread::spawn(move || {
             for line in output.into_iter().flat_map(|output| output.split(b'\n').map_while(Result::ok)) {
                 let line = String::from_utf8_lossy(&line);
-                if line.trim() == END_OF_GREETING {
-                    let _ = events.send(Event::Serves);
+                if line.trim() == END_OF_BANNER {
+                    let _ = events.send(Event::Ready);
                 } else if !hidden.iter().any(|begin| line.starts_with(begin)) {
                     say!("{line}");
                 }
@@ -249,7 +249,7 @@ impl Broker {
     }
 
     /// Waits for the process to exit and returns its result.
-    pub fn wait(&mut self) -> Done {
+    pub fn wait(&mut self) -> CliResult {
         match self.0.wait().map_err(|error| error.to_string())? {
             // Death by SIGTERM is clean: the process had not installed its handlers yet, so it had nothing to
             // flush.

@@ -26,11 +26,11 @@ use tokio::{
 
 use super::{
     Event,
-    orders::read_line,
-    sockets::{ANSWER_TIMEOUT, Lines, attend_to_each, bind, connect, on_loopback, relay, write_line},
+    control::read_line,
+    sockets::{ANSWER_TIMEOUT, Lines, bind, connect, on_loopback, relay, spawn_accept_loop, write_line},
 };
 use crate::{
-    Done,
+    CliResult,
     plan::{Plan, guests::Guest, listeners::Address, quorum::Role},
 };
 
@@ -84,7 +84,7 @@ impl PeerPort {
         address: Option<&Address>,
         plan: &Plan,
         events: mpsc::UnboundedSender<Event>,
-    ) -> Done<Arc<PeerPort>> {
+    ) -> CliResult<Arc<PeerPort>> {
         let is_host = plan.quorum.role == Role::Host;
         let listener = match address {
             Some(address) => Some(bind(address).await?),
@@ -103,19 +103,19 @@ impl PeerPort {
         });
         if let Some(listener) = listener {
             let peers = peers.clone();
-            attend_to_each(listener, move |stream| peers.clone().attend(stream));
+            spawn_accept_loop(listener, move |stream| peers.clone().handle(stream));
         }
         Ok(peers)
     }
 
-    async fn attend(self: Arc<Self>, mut stream: Lines) -> Option<()> {
+    async fn handle(self: Arc<Self>, mut stream: Lines) -> Option<()> {
         loop {
             let line = read_line(&mut stream).await;
             let answer = match line.split('\t').collect::<Vec<_>>().as_slice() {
                 ["hello"] if self.is_host.load(Ordering::Relaxed) => self.greeting.clone(),
                 ["hello"] => "waits".to_owned(),
                 ["client", id, listener] => {
-                    return self.lead_to_broker(stream, id.parse().ok()?, listener).await;
+                    return self.proxy_to_broker(stream, id.parse().ok()?, listener).await;
                 }
                 ["join", _, directory, ..] if !self.has_directory(directory) => {
                     "it does not have this broker's previous data. Stop it and start the container that has the data, \
@@ -154,7 +154,7 @@ impl PeerPort {
 
     /// Proxies a client connection to a broker in this container. The client waits while the broker process
     /// starts.
-    pub async fn lead_to_broker(&self, client: Lines, id: i32, listener: &str) -> Option<()> {
+    pub async fn proxy_to_broker(&self, client: Lines, id: i32, listener: &str) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let port = *routes.wait_for(Option::is_some).await.ok()?.as_ref()?.get(&id)?.get(listener)?;
         relay(client, connect(&on_loopback(port)).await?).await
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_two_claims_the_first_holds() {
+    fn first_of_two_claims_wins() {
         let record = HostRecord::default();
         let lines: [&[&str]; 4] = [&["host"], &["claim", "0", "a:1"], &["claim", "0", "b:1"], &["host"]];
         assert_eq!(lines.map(|words| record.answer(words).unwrap()), ["0\t", "yes", "no", "1\ta:1"]);

@@ -8,8 +8,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{launch::socket_address, orders::read_line};
-use crate::{Done, plan::listeners::Address};
+use super::{control::read_line, launch::socket_address};
+use crate::{CliResult, plan::listeners::Address};
 
 /// Delay before retrying an unreachable container.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
@@ -20,13 +20,13 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 pub type Lines = BufReader<TcpStream>;
 
 /// Binds an address from `listeners`.
-pub async fn bind(address: &Address) -> Done<TcpListener> {
+pub async fn bind(address: &Address) -> CliResult<TcpListener> {
     let bound = TcpListener::bind(socket_address(address)).await;
     Ok(bound.map_err(|error| format!("cannot listen on port {}: {error}", address.port))?)
 }
 
 /// Accepts connections in the background and handles each in its own task.
-pub fn attend_to_each<F>(listener: TcpListener, attend: impl Fn(Lines) -> F + Send + 'static)
+pub fn spawn_accept_loop<F>(listener: TcpListener, handle: impl Fn(Lines) -> F + Send + 'static)
 where
     F: Future<Output = Option<()>> + Send + 'static,
 {
@@ -35,7 +35,7 @@ where
             match listener.accept().await {
                 Ok((stream, _)) => {
                     let _ = stream.set_nodelay(true);
-                    tokio::spawn(attend(BufReader::new(stream)));
+                    tokio::spawn(handle(BufReader::new(stream)));
                 }
                 // Most likely out of file descriptors, which is temporary.
                 Err(_) => sleep(RECONNECT_PAUSE).await,

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::sockets::{ANSWER_TIMEOUT, Lines, connect};
-use crate::plan::{listeners::Listener, quorum::MeetingPoint};
+use crate::plan::{listeners::Listener, quorum::Rendezvous};
 
 /// Password sent for new sessions. ZooKeeper ignores it, but this image's ZooKeeper stub uses it to recognize
 /// other containers of this image.
@@ -27,7 +27,7 @@ const NODE_EXISTS: i32 = -110;
 /// The version reported for a node that does not exist.
 const NO_VERSION: i32 = -1;
 /// ZooKeeper's `jute.maxbuffer`.
-const LONGEST_FRAME: usize = 1 << 20;
+const MAX_FRAME_BYTES: usize = 1 << 20;
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Interval at which a broker checks its registration node, which also keeps its session alive.
 const LISTING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,7 +70,7 @@ impl Session {
         let exchange = async {
             self.0.write_all(&frame).await.ok()?;
             let length = usize::try_from(self.0.read_i32().await.ok()?).ok()?;
-            let mut answer = (length <= LONGEST_FRAME).then(|| vec![0; length])?;
+            let mut answer = (length <= MAX_FRAME_BYTES).then(|| vec![0; length])?;
             self.0.read_exact(&mut answer).await.ok()?;
             Some(Bytes::from(answer))
         };
@@ -137,7 +137,7 @@ impl Session {
 
 /// Keeps a broker registered under `/brokers/ids`, where start scripts count brokers and legacy tools
 /// discover them.
-pub fn list_broker(point: &MeetingPoint, id: i32, listeners: &[Listener]) {
+pub fn register_broker(point: &Rendezvous, id: i32, listeners: &[Listener]) {
     let (Some(chroot), Some(first)) = (point.chroot.clone(), listeners.first()) else { return };
     let endpoints: Vec<_> =
         listeners.iter().map(|one| format!("{}://{}", one.name, one.advertised)).collect();
@@ -156,7 +156,7 @@ pub fn list_broker(point: &MeetingPoint, id: i32, listeners: &[Listener]) {
     tokio::spawn(async move {
         loop {
             if let Some(stream) = connect(&address).await {
-                keep_listed(stream, &chroot, id, &node.to_string()).await;
+                keep_registered(stream, &chroot, id, &node.to_string()).await;
             }
             sleep(LISTING_CHECK_INTERVAL).await;
         }
@@ -164,7 +164,7 @@ pub fn list_broker(point: &MeetingPoint, id: i32, listeners: &[Listener]) {
 }
 
 /// Maintains the registration until the session fails.
-async fn keep_listed(stream: Lines, chroot: &str, id: i32, node: &str) -> Option<()> {
+async fn keep_registered(stream: Lines, chroot: &str, id: i32, node: &str) -> Option<()> {
     let (mut session, path) = (Session::begin(stream).await?, format!("{chroot}/brokers/ids/{id}"));
     loop {
         // Do not register if a real Kafka uses this ZooKeeper, because it would assign partitions that this
@@ -190,7 +190,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(36), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_node_is_read_whole_or_not_at_all(text in "[a-z:0-9]{0,20}", version: i32, cut in 0..80usize) {
+        fn truncated_node_is_rejected(text in "[a-z:0-9]{0,20}", version: i32, cut in 0..80usize) {
             let mut answer = Vec::new();
             put_buffer(&mut answer, text.as_bytes()).unwrap();
             answer.put_bytes(7, 32);

@@ -7,31 +7,31 @@ use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, copy, sink};
 
 use super::{
-    StopSignals, add_file, launch, orders,
+    StopSignals, add_file, control, launch,
     peers::HostRecord,
-    sockets::{Lines, attend_to_each, bind, connect, on_loopback, relay, write_line},
+    sockets::{Lines, bind, connect, on_loopback, relay, spawn_accept_loop, write_line},
     znodes,
 };
-use crate::{Done, plan::listeners::Address, settings::Settings};
+use crate::{CliResult, plan::listeners::Address, settings::Settings};
 
 /// Runs `zookeeper-server-start FILE`.
-pub async fn start_with_file(words: &[String]) -> Done {
+pub async fn start_with_file(words: &[String]) -> CliResult {
     let (file, rest) = words.split_first().ok_or("USAGE: zookeeper-server-start.sh zookeeper.properties")?;
     if file == "-daemon" {
         return launch::in_background("zookeeper-server-start", rest);
     }
     let mut settings = Settings::default();
     add_file(&mut settings, file)?;
-    stand_in(settings.get("clientPort").unwrap_or("2181")).await
+    run_stub(settings.get("clientPort").unwrap_or("2181")).await
 }
 
 /// Runs the stub on this port until the process is stopped.
-pub async fn stand_in(port: &str) -> Done {
+pub async fn run_stub(port: &str) -> CliResult {
     let mut signals = StopSignals::install()?;
     let address = Address::parse(&format!(":{port}"))
         .ok_or_else(|| format!("clientPort: '{port}' is not a valid port"))?;
     let record = Arc::new(HostRecord::default());
-    attend_to_each(bind(&address).await?, move |client| answer(client, record.clone()));
+    spawn_accept_loop(bind(&address).await?, move |client| answer(client, record.clone()));
     say!(
         "milena: brokers need no ZooKeeper; binding to port 0.0.0.0/0.0.0.0:{port} for clients that wait for it"
     );
@@ -47,7 +47,7 @@ async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     }
     if begin.starts_with(b"h") {
         loop {
-            let line = orders::read_line(&mut client).await;
+            let line = control::read_line(&mut client).await;
             let answer = record.answer(&line.split('\t').collect::<Vec<_>>())?;
             write_line(&mut client, &answer).await?;
         }
@@ -59,7 +59,7 @@ async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
         b"isro" => "rw",
         b"srvr" | b"stat" => "Zookeeper version: none, this is Milena\nMode: standalone\n",
         _ => {
-            let port: u16 = orders::send("zookeeper").await.ok()?.parse().ok()?;
+            let port: u16 = control::send("zookeeper").await.ok()?.parse().ok()?;
             let mut broker = connect(&on_loopback(port)).await?;
             broker.write_all(&first).await.ok()?;
             return relay(client, broker).await;

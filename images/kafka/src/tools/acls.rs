@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_admin::{Operation, Pattern, ResourceKind, Right, RightFilter};
 
 use super::{connect, flags::Flags, parse};
-use crate::Done;
+use crate::CliResult;
 
 const OPTIONS: &str = "add remove list topic= group= cluster transactional-id= user-principal= resource-pattern-type= operation= \
                        allow-principal= deny-principal= principal= allow-host= deny-host= producer consumer idempotent force";
@@ -28,7 +28,7 @@ const CLIENT_OPTIONS: [(&str, ResourceKind, &[Operation]); 5] = [
 ];
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["add", "remove", "list"])?;
     let resources = resources(&flags);
@@ -105,7 +105,7 @@ fn resources(flags: &Flags) -> Vec<(ResourceKind, &str)> {
     all
 }
 
-fn operations(flags: &Flags, kind: ResourceKind) -> Done<Vec<Operation>> {
+fn operations(flags: &Flags, kind: ResourceKind) -> CliResult<Vec<Operation>> {
     if flags.has("producer") || flags.has("consumer") {
         let meant = CLIENT_OPTIONS.iter().filter(|(option, of, _)| flags.has(option) && *of == kind);
         return Ok(meant.flat_map(|(.., operations)| operations.iter().copied()).collect());
@@ -121,7 +121,7 @@ fn operations(flags: &Flags, kind: ResourceKind) -> Done<Vec<Operation>> {
 }
 
 /// Returns all ACLs that the options specify.
-fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> Done<Vec<Right>> {
+fn rights(flags: &Flags, resources: &[(ResourceKind, &str)], pattern: Pattern) -> CliResult<Vec<Right>> {
     let mut whose = Vec::new();
     for (allowed, verb) in [(true, "allow"), (false, "deny")] {
         let hosts = Some(flags.values(&format!("{verb}-host")))

@@ -8,18 +8,18 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    RETRY_PAUSE, USUAL_PATIENCE, client_settings, connect, connect_with, container_settings,
+    DEFAULT_TIMEOUT, RETRY_PAUSE, client_settings, connect, connect_with, container_settings,
     discovery::wait_for_controller, flags::Flags, parse, topics_matching,
 };
 use crate::{
-    Done, Failure,
+    CliResult, Failure,
     plan::{listeners, quorum::Role},
-    server::orders,
+    server::control,
     settings::list,
 };
 
 /// Runs `kafka-broker-api-versions`.
-pub async fn show_api_versions(words: &[String]) -> Done {
+pub async fn show_api_versions(words: &[String]) -> CliResult {
     let cluster = connect(&parse(words, "")?).await?;
     for broker in cluster.brokers().await? {
         let versions = cluster.ask(broker.id, &ApiVersionsRequest::default(), 2).await?.api_keys;
@@ -39,7 +39,7 @@ pub async fn show_api_versions(words: &[String]) -> Done {
 }
 
 /// Runs `kafka-cluster cluster-id`.
-pub async fn show_id(words: &[String]) -> Done {
+pub async fn show_id(words: &[String]) -> CliResult {
     let words: Vec<String> = words
         .iter()
         .map(|word| if word == "-b" { "--bootstrap-server".to_owned() } else { word.clone() })
@@ -62,18 +62,18 @@ struct Quorum {
 /// Reports the brokers as voters, because Milena has no quorum. Brokers may wait for a healthy controller
 /// container, so if no broker runs in this container, an open controller port is enough and the result comes
 /// from the environment.
-async fn find_quorum(flags: &Flags) -> Done<Quorum> {
+async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
     if let Some(controllers) = flags.value("bootstrap-controller")
-        && orders::send("address").await.is_err()
+        && control::send("address").await.is_err()
     {
-        wait_for_controller(controllers, USUAL_PATIENCE).await?;
+        wait_for_controller(controllers, DEFAULT_TIMEOUT).await?;
         let mut settings = container_settings();
         // The controller port opens before the local broker is ready, and this tool cannot authenticate to
         // that broker, so wait for its port.
         if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker"))
             && let Some(listener) = listeners::take_from(&mut settings, &Role::Host)?.0.first()
         {
-            wait_for_controller(&format!("localhost:{}", listener.address.port), USUAL_PATIENCE).await?;
+            wait_for_controller(&format!("localhost:{}", listener.address.port), DEFAULT_TIMEOUT).await?;
         }
         let voters = settings.take_first(&["controller.quorum.voters", "node.id"]).unwrap_or_default();
         let voters = list(&voters).filter_map(|voter| voter.split('@').next()?.parse().ok()).collect();
@@ -88,7 +88,7 @@ async fn find_quorum(flags: &Flags) -> Done<Quorum> {
 }
 
 /// Runs `kafka-metadata-quorum describe --status`.
-pub async fn show_quorum(words: &[String]) -> Done {
+pub async fn show_quorum(words: &[String]) -> CliResult {
     let flags = parse(words, "status")?;
     if flags.others != ["describe"] {
         return Err("this image's script supports only the command describe --status".into());
@@ -104,7 +104,7 @@ pub async fn show_quorum(words: &[String]) -> Done {
 
 /// Runs `kafka-metadata-shell --snapshot FILE ls /brokers`, which scripts use to count brokers. Queries this
 /// container's broker.
-pub async fn list_broker_ids(words: &[String]) -> Done {
+pub async fn list_broker_ids(words: &[String]) -> CliResult {
     let flags = parse(words, "s= snapshot=")?;
     let command = flags.others.join(" ");
     if !["ls /brokers", "ls /image/cluster/brokers"].contains(&command.trim_end_matches('/')) {
@@ -118,7 +118,7 @@ pub async fn list_broker_ids(words: &[String]) -> Done {
 }
 
 /// Runs `kafka-log-dirs --describe`.
-pub async fn show_log_dirs(words: &[String]) -> Done {
+pub async fn show_log_dirs(words: &[String]) -> CliResult {
     let flags = parse(words, "describe topic-list=")?;
     flags.action(&["describe"])?;
     flags.required("bootstrap-server")?;
@@ -152,7 +152,7 @@ pub async fn show_log_dirs(words: &[String]) -> Done {
 }
 
 /// Runs `kafka-get-offsets`.
-pub async fn show_offsets(words: &[String]) -> Done {
+pub async fn show_offsets(words: &[String]) -> CliResult {
     let flags = parse(words, "topic= partitions= time= exclude-internal-topics")?;
     let place = match flags.value("time") {
         None | Some("-1" | "latest") => Place::Latest,
@@ -180,7 +180,7 @@ pub async fn show_offsets(words: &[String]) -> Done {
 }
 
 /// Runs `cub kafka-ready -b HOST:PORT BROKERS SECONDS`.
-pub async fn wait_for_brokers(words: &[String]) -> Done {
+pub async fn wait_for_brokers(words: &[String]) -> CliResult {
     let long = |word: &String| match word.as_str() {
         "-b" | "--bootstrap_broker_list" | "--bootstrap-servers" => "--bootstrap-server".to_owned(),
         "-z" | "--zookeeper_connect" => "--zookeeper".to_owned(),

@@ -10,7 +10,7 @@ use super::{
     flags::{Flags, bracketed_pairs},
     parse, topics_matching,
 };
-use crate::{Done, server::orders, settings::list, state};
+use crate::{CliResult, server::control, settings::list, state};
 
 const OPTIONS: &str = "alter describe all entity-type= entity-name= entity-default add-config= add-config-file= delete-config= \
                        topic= broker= broker-defaults broker-logger= user= user-defaults client= client-defaults ip= ip-defaults \
@@ -44,7 +44,7 @@ fn entities(flags: &Flags) -> Vec<Entity<'_>> {
     flags.all().filter_map(entity).collect()
 }
 
-fn changes(flags: &Flags) -> Done<Changes> {
+fn changes(flags: &Flags) -> CliResult<Changes> {
     let mut changes = Changes::new();
     if let Some(file) = flags.value("add-config-file") {
         let bytes = fs::read(file).map_err(|error| format!("{file} cannot be read: {error}"))?;
@@ -64,7 +64,7 @@ fn changes(flags: &Flags) -> Done<Changes> {
 }
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let (action, entities) = (flags.action(&["alter", "describe"])?, entities(&flags));
     let first = *entities.first().ok_or("At least one entity type must be specified")?;
@@ -72,7 +72,7 @@ pub async fn run(words: &[String]) -> Done {
     if let (Some(zookeeper), "alter", [Entity { kind: "user", name: Some(user) }]) =
         (flags.value("zookeeper"), action, entities.as_slice())
         && !matches!(listed_brokers(zookeeper).await, Some(Ok(_)))
-        && leave_password_for_start(user, &changes(&flags)?).await?
+        && save_password_for_startup(user, &changes(&flags)?).await?
     {
         say!("Completed updating config for user {user}.");
         return Ok(());
@@ -98,7 +98,7 @@ pub async fn run(words: &[String]) -> Done {
             cluster.change_settings(&resource(first.kind, name)?, &changes).await?;
         }
         if let Some(advertised) = advertised {
-            orders::send(&format!("advertise {advertised}")).await?;
+            control::send(&format!("advertise {advertised}")).await?;
         }
     }
     match name {
@@ -110,7 +110,7 @@ pub async fn run(words: &[String]) -> Done {
 
 /// Saves a password for the broker to load at startup, because start scripts add users to ZooKeeper before
 /// they start the broker. Returns whether the broker will load it.
-async fn leave_password_for_start(user: &str, changes: &Changes) -> Done<bool> {
+async fn save_password_for_startup(user: &str, changes: &Changes) -> CliResult<bool> {
     let settings = container_settings();
     let is_brokers_container = ["listeners", "advertised.listeners"]
         .iter()
@@ -125,14 +125,14 @@ async fn leave_password_for_start(user: &str, changes: &Changes) -> Done<bool> {
     let password = password_in(mechanism, options)?;
     let fits_a_line =
         !user.is_empty() && !user.contains(['=', '\n']) && !password.is_empty() && !password.contains('\n');
-    if !fits_a_line || orders::are_taken().await {
+    if !fits_a_line || control::is_listening().await {
         return Ok(false);
     }
     let (known, own) = (state::read(state::SCRAM_USERS).unwrap_or_default(), format!("{user}="));
     let others: String = known.split_inclusive('\n').filter(|line| !line.starts_with(&own)).collect();
     state::write(state::SCRAM_USERS, &format!("{others}{own}{password}\n"))?;
     // The main process reads the file only after it has opened the control socket.
-    let is_in_time = !orders::are_taken().await;
+    let is_in_time = !control::is_listening().await;
     if is_in_time {
         eprintln!("The user will be created when this container's broker starts.");
     }
@@ -140,12 +140,12 @@ async fn leave_password_for_start(user: &str, changes: &Changes) -> Done<bool> {
 }
 
 /// Extracts the password from the options in `SCRAM-SHA-256=[password=secret]`.
-fn password_in(mechanism: &str, options: &str) -> Done<String> {
+fn password_in(mechanism: &str, options: &str) -> CliResult<String> {
     let password = bracketed_pairs(options)?.into_iter().find(|(option, _)| option == "password");
     Ok(password.ok_or_else(|| format!("{mechanism} takes [password=PASSWORD]"))?.1)
 }
 
-fn resource(kind: &str, name: &str) -> Done<Resource> {
+fn resource(kind: &str, name: &str) -> CliResult<Resource> {
     let id = || {
         name.parse().map_err(|_| {
             format!("The entity name for {kind}s must be a valid integer broker id, found: {name}")
@@ -161,7 +161,7 @@ fn resource(kind: &str, name: &str) -> Done<Resource> {
     })
 }
 
-async fn describe(cluster: &Cluster, Entity { kind, name }: Entity<'_>, all: bool) -> Done {
+async fn describe(cluster: &Cluster, Entity { kind, name }: Entity<'_>, all: bool) -> CliResult {
     let names = match (name, kind) {
         (Some(name), _) => vec![name.to_owned()],
         (None, "topic") => {
@@ -198,14 +198,14 @@ async fn describe(cluster: &Cluster, Entity { kind, name }: Entity<'_>, all: boo
     Ok(())
 }
 
-fn owner(entities: &[Entity<'_>]) -> Done<QuotaOwner> {
+fn owner(entities: &[Entity<'_>]) -> CliResult<QuotaOwner> {
     let part = |entity: &Entity<'_>| {
         format!("{}/{}", entity.kind, entity.name.filter(|name| !name.is_empty()).unwrap_or("*"))
     };
     Ok(entities.iter().map(part).collect::<Vec<_>>().join(",").parse::<QuotaOwner>()?)
 }
 
-async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Changes) -> Done {
+async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Changes) -> CliResult {
     let mut limits = BTreeMap::new();
     for (name, value) in changes {
         if !name.starts_with("SCRAM-SHA-") {
@@ -232,7 +232,7 @@ async fn alter_quotas(cluster: &Cluster, entities: &[Entity<'_>], changes: Chang
     Ok(())
 }
 
-async fn describe_quotas(cluster: &Cluster, entities: &[Entity<'_>]) -> Done {
+async fn describe_quotas(cluster: &Cluster, entities: &[Entity<'_>]) -> CliResult {
     let wanted = entities.iter().all(|entity| entity.name.is_some()).then(|| owner(entities)).transpose()?;
     for quotas in cluster.quotas().await? {
         let of = quotas.of.to_string();

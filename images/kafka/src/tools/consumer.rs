@@ -16,7 +16,7 @@ use milena_admin::{Change, Cluster, Destination, Error, Place, Query, Reader, Re
 use tokio::time::timeout;
 
 use super::{client_settings, connect_with, flags::Flags, parse, topics_matching, wait_for_topic};
-use crate::{Done, server::StopSignals};
+use crate::{CliResult, server::StopSignals};
 
 const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offset= max-messages= timeout-ms= group= isolation-level= \
                        property= formatter-property= consumer-property= consumer.config= skip-message-on-error new-consumer";
@@ -25,7 +25,7 @@ const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offs
 type Records = SelectAll<LocalBoxStream<'static, Result<(String, Vec<Record>), Error>>>;
 
 /// Prints records until `--max-messages` or `--timeout-ms` is reached, or a signal arrives.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     flags.action(&["topic", "include", "whitelist"])?;
     let (mut signals, mut count) = (StopSignals::install()?, 0);
@@ -37,7 +37,7 @@ pub async fn run(words: &[String]) -> Done {
     done
 }
 
-async fn consume(flags: &Flags, count: &mut usize) -> Done {
+async fn consume(flags: &Flags, count: &mut usize) -> CliResult {
     let mut format = flags.pairs("property")?;
     format.extend(flags.pairs("formatter-property")?);
     let most = flags
@@ -83,7 +83,7 @@ async fn consume(flags: &Flags, count: &mut usize) -> Done {
     Ok(())
 }
 
-async fn open(cluster: &Cluster, flags: &Flags, group: Option<&str>) -> Done<Records> {
+async fn open(cluster: &Cluster, flags: &Flags, group: Option<&str>) -> CliResult<Records> {
     let said = |name| cluster.config().properties.get(name);
     let topics = match flags.value("topic") {
         Some(name) => vec![wait_for_topic(cluster, name).await?],

@@ -7,14 +7,14 @@ use tokio::time::{sleep, timeout};
 
 use super::RETRY_PAUSE;
 use crate::{
-    Done,
+    CliResult,
     plan::listeners::Address,
-    server::{orders, sockets::connect, znodes::Session},
+    server::{control, sockets::connect, znodes::Session},
     settings::list,
 };
 
 /// The bootstrap addresses for a tool.
-pub enum Found {
+pub enum Bootstrap {
     /// This container's broker, reached at this address regardless of what it advertises.
     Own(String),
     /// Brokers from the options or from their ZooKeeper registrations.
@@ -23,14 +23,14 @@ pub enum Found {
 
 /// Waits for this container's broker, or for brokers registered at `zookeeper`, such as
 /// `a:2181,b:2181/kafka`. Testcontainers for Node creates a user this way before the broker starts.
-pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> Done<Found> {
+pub async fn find_by_zookeeper(zookeeper: &str, patience: Duration) -> CliResult<Bootstrap> {
     let search = async {
         loop {
-            if let Ok(address) = orders::send("address").await {
-                return Ok(Found::Own(address));
+            if let Ok(address) = control::send("address").await {
+                return Ok(Bootstrap::Own(address));
             }
             if let Some(listed) = listed_brokers(zookeeper).await {
-                return listed.map(Found::Listed);
+                return listed.map(Bootstrap::Listed);
             }
             sleep(RETRY_PAUSE * 3).await;
         }
@@ -88,7 +88,7 @@ fn open_addresses(nodes: &[String]) -> Result<String, &'static str> {
 }
 
 /// Waits until one of the controllers accepts connections.
-pub async fn wait_for_controller(controllers: &str, patience: Duration) -> Done {
+pub async fn wait_for_controller(controllers: &str, patience: Duration) -> CliResult {
     let search = async {
         loop {
             for address in list(controllers).filter_map(Address::parse) {
@@ -107,7 +107,7 @@ mod tests {
     use super::open_addresses;
 
     #[test]
-    fn of_each_broker_the_listener_is_taken_that_another_container_can_use() {
+    fn picks_the_listener_reachable_from_other_containers() {
         let node = |endpoints: &str| {
             let protocols = r#"{"HOST": "PLAINTEXT", "INSIDE": "PLAINTEXT", "SAFE": "SSL"}"#;
             format!(r#"{{"endpoints": [{endpoints}], "listener_security_protocol_map": {protocols}}}"#)

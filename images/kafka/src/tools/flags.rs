@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_words_panic(line in "(-|--|=|topic|members|é|\\[|\\]|,| ){0,20}") {
+        fn arbitrary_arguments_do_not_panic(line in "(-|--|=|topic|members|é|\\[|\\]|,| ){0,20}") {
             let _ = parse(&line);
             let _ = bracketed_pairs(&line);
         }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use milena_admin::{Change, Cluster, Destination, Error, GroupDetails, Place};
 
 use super::{connect, flags::Flags, parse};
-use crate::{Done, settings::list};
+use crate::{CliResult, settings::list};
 
 const OPTIONS: &str = "list describe delete reset-offsets group= all-groups topic= all-topics offsets members state? verbose timeout= \
                        dry-run execute to-earliest to-latest to-offset= to-datetime= shift-by=";
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "delete", "reset-offsets"])?;
     let cluster = connect(&flags).await?;
@@ -115,7 +115,7 @@ fn describe(group: &GroupDetails, flags: &Flags) {
     );
 }
 
-fn destination(flags: &Flags) -> Done<Destination> {
+fn destination(flags: &Flags) -> CliResult<Destination> {
     Ok(match flags.action(&["to-earliest", "to-latest", "to-offset", "shift-by", "to-datetime"])? {
         "to-earliest" => Destination::Place(Place::Earliest),
         "to-latest" => Destination::Place(Place::Latest),
@@ -131,7 +131,7 @@ fn destination(flags: &Flags) -> Done<Destination> {
     })
 }
 
-async fn reset(cluster: &Cluster, group: &str, flags: &Flags) -> Done {
+async fn reset(cluster: &Cluster, group: &str, flags: &Flags) -> CliResult {
     flags.action(&["topic", "all-topics"])?;
     let topics: BTreeMap<&str, &str> =
         flags.values("topic").into_iter().map(|text| text.split_once(':').unwrap_or((text, ""))).collect();

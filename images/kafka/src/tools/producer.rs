@@ -12,7 +12,7 @@ use milena_records::Compression;
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{client_settings, connect_with, parse, wait_for_topic};
-use crate::Done;
+use crate::CliResult;
 
 const OPTIONS: &str = "topic= property= reader-property= producer-property= producer.config= compression-codec? \
                        request-required-acks= sync batch-size= timeout= max-block-ms= request-timeout-ms= message-send-max-retries=";
@@ -21,7 +21,7 @@ const OPTIONS: &str = "topic= property= reader-property= producer-property= prod
 const LINES_AT_ONCE: usize = 4096;
 
 /// Writes each line of standard input as a record.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let topic = flags.required("topic")?;
     let mut format = flags.pairs("property")?;

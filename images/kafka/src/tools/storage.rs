@@ -4,13 +4,13 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use super::flags::{Flags, bracketed_pairs};
-use crate::{Done, state};
+use crate::{CliResult, state};
 
 const OPTIONS: &str = "t= cluster-id= c= config= S= add-scram= g ignore-formatted s standalone N no-initial-controllers I= \
                        initial-controllers= r= release-version= f= feature=";
 
 /// Runs the tool with these arguments.
-pub fn run(words: &[String]) -> Done {
+pub fn run(words: &[String]) -> CliResult {
     let flags = Flags::parse(words, OPTIONS)?;
     match flags.others.first().map(String::as_str) {
         Some("random-uuid") => {
@@ -24,7 +24,7 @@ pub fn run(words: &[String]) -> Done {
                 state::write(state::CLUSTER_ID, id)?;
             }
             let users = [flags.values("S"), flags.values("add-scram")].concat().into_iter().map(user);
-            let users = users.collect::<Done<String>>()?;
+            let users = users.collect::<CliResult<String>>()?;
             if !users.is_empty() {
                 state::write(state::SCRAM_USERS, &users)?;
             }
@@ -36,7 +36,7 @@ pub fn run(words: &[String]) -> Done {
 }
 
 /// Converts `SCRAM-SHA-256=[name=alice,password=secret]` to a `NAME=PASSWORD` line.
-fn user(text: &str) -> Done<String> {
+fn user(text: &str) -> CliResult<String> {
     let (_, inner) = bracketed_pairs(text)?.pop().unwrap_or_default();
     let options = bracketed_pairs(&inner)?;
     let said = |name: &str| {

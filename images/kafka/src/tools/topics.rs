@@ -4,17 +4,17 @@ use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error, NewTopic, Partition, Resource, Source, Topic};
 
 use super::{connect, flags::Flags, joined, parse, topics_matching};
-use crate::Done;
+use crate::CliResult;
 
 const OPTIONS: &str = "list describe create alter delete topic= partitions= replication-factor= config= if-exists if-not-exists \
                        exclude-internal under-replicated-partitions unavailable-partitions under-min-isr-partitions \
                        at-min-isr-partitions topics-with-overrides force disable-rack-aware";
 
 /// A predicate on a partition and its topic's `min.insync.replicas`.
-type Trouble = fn(&Partition, usize) -> bool;
+type PartitionFilter = fn(&Partition, usize) -> bool;
 
 /// Options that filter partitions by their state.
-const TROUBLES: [(&str, Trouble); 4] = [
+const PARTITION_FILTERS: [(&str, PartitionFilter); 4] = [
     ("under-replicated-partitions", |partition, _| partition.is_under_replicated()),
     ("unavailable-partitions", |partition, _| partition.leader.is_none()),
     ("under-min-isr-partitions", |partition, least| partition.isr.len() < least),
@@ -22,7 +22,7 @@ const TROUBLES: [(&str, Trouble); 4] = [
 ];
 
 /// Runs the tool with these arguments.
-pub async fn run(words: &[String]) -> Done {
+pub async fn run(words: &[String]) -> CliResult {
     let flags = parse(words, OPTIONS)?;
     let action = flags.action(&["list", "describe", "create", "alter", "delete"])?;
     let named = if ["list", "describe"].contains(&action) {
@@ -52,11 +52,11 @@ pub async fn run(words: &[String]) -> Done {
             "alter" => {
                 let count =
                     flags.number("partitions")?.ok_or("Missing required argument \"[partitions]\"")?;
-                cluster.grow_topic(&topic.name, count).await.inspect_err(tell_error)?;
+                cluster.grow_topic(&topic.name, count).await.inspect_err(print_error)?;
             }
             _ => {
                 for (_, deleted) in cluster.delete_topics(std::slice::from_ref(&topic.name)).await? {
-                    deleted.inspect_err(tell_error)?;
+                    deleted.inspect_err(print_error)?;
                 }
             }
         }
@@ -65,12 +65,12 @@ pub async fn run(words: &[String]) -> Done {
 }
 
 /// Prints the error to stdout, as Kafka's tool does in addition to stderr.
-fn tell_error(error: &Error) {
+fn print_error(error: &Error) {
     let said = error.kafka().and_then(|kafka| kafka.message.clone());
     say!("Error while executing topic command : {}", said.unwrap_or_else(|| error.to_string()));
 }
 
-async fn create(cluster: &Cluster, flags: &Flags) -> Done {
+async fn create(cluster: &Cluster, flags: &Flags) -> CliResult {
     let topic = NewTopic {
         name: flags.required("topic")?.to_owned(),
         partitions: flags.number("partitions")?,
@@ -81,14 +81,14 @@ async fn create(cluster: &Cluster, flags: &Flags) -> Done {
         |error: &Error| error.kafka().is_some_and(|kafka| kafka.is(ResponseError::TopicAlreadyExists));
     for (name, created) in cluster.create_topics(&[topic], false).await? {
         if !created.as_ref().is_err_and(|error| exists(error) && flags.has("if-not-exists")) {
-            created.inspect_err(tell_error)?;
+            created.inspect_err(print_error)?;
             say!("Created topic {name}.");
         }
     }
     Ok(())
 }
 
-async fn describe(cluster: &Cluster, topic: &Topic, flags: &Flags) -> Done {
+async fn describe(cluster: &Cluster, topic: &Topic, flags: &Flags) -> CliResult {
     let settings = cluster.settings(&[Resource::Topic(topic.name.clone())], None).await?;
     let settings: Vec<_> = settings.into_values().flatten().collect();
     let least = settings.iter().find(|setting| setting.name == "min.insync.replicas");
@@ -97,10 +97,13 @@ async fn describe(cluster: &Cluster, topic: &Topic, flags: &Flags) -> Done {
     let changed: Vec<_> = changed
         .map(|setting| format!("{}={}", setting.name, setting.value.as_deref().unwrap_or("null")))
         .collect();
-    let troubles: Vec<Trouble> =
-        TROUBLES.into_iter().filter(|(option, _)| flags.has(option)).map(|(_, is_in)| is_in).collect();
+    let filters: Vec<PartitionFilter> = PARTITION_FILTERS
+        .into_iter()
+        .filter(|(option, _)| flags.has(option))
+        .map(|(_, is_in)| is_in)
+        .collect();
     let (name, only_overrides) = (&topic.name, flags.has("topics-with-overrides"));
-    if troubles.is_empty() && !(only_overrides && changed.is_empty()) {
+    if filters.is_empty() && !(only_overrides && changed.is_empty()) {
         say!(
             "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {}\tConfigs: {}",
             topic.id.as_deref().unwrap_or_default(),
@@ -110,7 +113,7 @@ async fn describe(cluster: &Cluster, topic: &Topic, flags: &Flags) -> Done {
         );
     }
     for partition in topic.partitions.iter().filter(|_| !only_overrides) {
-        if troubles.is_empty() || troubles.iter().any(|is_in| is_in(partition, least)) {
+        if filters.is_empty() || filters.iter().any(|is_in| is_in(partition, least)) {
             say!(
                 "\tTopic: {name}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}",
                 partition.partition,

@@ -63,7 +63,7 @@ fn user(conversion: &Conversion<'_>, login: Field<'_>) -> Option<String> {
         _ => None,
     };
     let Some(name) = name else {
-        return login.refuse("the operator creates a user for the workers, with access to all topics unless spec.acls restricts it");
+        return login.reject("the operator creates a user for the workers, with access to all topics unless spec.acls restricts it");
     };
     login.take();
     let name = object_name(&format!("{name}{SUFFIX}"));
@@ -107,7 +107,7 @@ fn client_settings<'a>(conversion: &Conversion<'a>, connect: &Object<'a>) -> Vec
         _ => None,
     };
     let mut all = known
-        .or_else(|| login.refuse("configure this authentication in spec.config with Kafka client properties"))
+        .or_else(|| login.reject("configure this authentication in spec.config with Kafka client properties"))
         .unwrap_or_default();
     let sasl = if all.iter().any(|(name, _)| *name == "sasl.mechanism") { "SASL_" } else { "" };
     all.push(("security.protocol", format!("{sasl}{}", if is_encrypted { "SSL" } else { "PLAINTEXT" })));

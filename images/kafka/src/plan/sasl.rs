@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Surroundings, jaas, listeners::Listener};
+use super::{FileSystem, jaas, listeners::Listener};
 use crate::settings::{Settings, list};
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -13,7 +13,7 @@ const BITNAMI_JAAS_FILES: [&str; 2] =
 pub fn take_from(
     settings: &mut Settings,
     listeners: &mut [Listener],
-    around: &Surroundings<'_>,
+    file_system: &FileSystem<'_>,
     notes: &mut Vec<String>,
 ) -> Result<BTreeMap<String, String>, String> {
     if !listeners.iter().any(Listener::has_sasl) {
@@ -35,8 +35,8 @@ pub fn take_from(
         }
         notes.extend((listener.mechanisms.len() < list(&names).count()).then_some(lacks));
     }
-    let mut all = jaas_users(settings, around)?;
-    all.extend(bitnami_users(settings, around, all.is_empty())?);
+    let mut all = jaas_users(settings, file_system)?;
+    all.extend(bitnami_users(settings, file_system, all.is_empty())?);
     let mut users = BTreeMap::new();
     for (name, password) in all {
         if name.is_empty() || password.is_empty() || name.contains(['=', '\n']) || password.contains('\n') {
@@ -51,7 +51,10 @@ pub fn take_from(
     Ok(users)
 }
 
-fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<(String, String)>, String> {
+fn jaas_users(
+    settings: &mut Settings,
+    file_system: &FileSystem<'_>,
+) -> Result<Vec<(String, String)>, String> {
     let mut texts: Vec<_> =
         settings.take_ending("sasl.jaas.config").into_iter().map(|text| ("sasl.jaas.config", text)).collect();
     let options = settings.get("opts").unwrap_or_default().to_owned();
@@ -62,7 +65,7 @@ fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<
     // Bitnami's image copies a mounted JAAS file to the second path, or else generates the file from its
     // variables.
     match named.filter(|file| !(settings.for_bitnami && BITNAMI_JAAS_FILES.contains(file))) {
-        Some(file) => match around.text(file) {
+        Some(file) => match file_system.text(file) {
             Ok(text) => texts.push((file, text)),
             // Confluent's image requires the option even if `sasl.jaas.config` is set, in which case Kafka
             // never opens the file.
@@ -70,8 +73,8 @@ fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<
             Err(error) => return Err(error),
         },
         None => {
-            if let Some(file) = BITNAMI_JAAS_FILES.into_iter().find(|file| (around.exists)(file)) {
-                texts.push((file, around.text(file)?));
+            if let Some(file) = BITNAMI_JAAS_FILES.into_iter().find(|file| (file_system.exists)(file)) {
+                texts.push((file, file_system.text(file)?));
             }
         }
     }
@@ -86,12 +89,12 @@ fn jaas_users(settings: &mut Settings, around: &Surroundings<'_>) -> Result<Vec<
 /// Bitnami's default user applies, as in its image.
 fn bitnami_users(
     settings: &mut Settings,
-    around: &Surroundings<'_>,
+    file_system: &FileSystem<'_>,
     is_alone: bool,
 ) -> Result<Vec<(String, String)>, String> {
     let has_default = is_alone && settings.for_bitnami;
     let mut said = |name: &str| match settings.take(&format!("{name}.file")) {
-        Some(file) => around.text(&file).map(|text| Some(text.trim_end().to_owned())),
+        Some(file) => file_system.text(&file).map(|text| Some(text.trim_end().to_owned())),
         None => Ok(settings.take(name)),
     };
     let parts = |text: Option<String>, usual: &str| -> Vec<String> {

@@ -3,21 +3,21 @@
 use serde::Deserialize;
 
 use crate::{
-    cluster::{Assignment, Cluster, Config, Wish},
+    cluster::{Assignment, Cluster, ClusterChange, Config},
     error::Code,
-    view::Place,
+    view::NodeKind,
 };
 
 /// Maximum size in bytes of the config of a topic that does not exist yet.
-const LONGEST_DRAFT: usize = 64 * 1024;
+const MAX_PENDING_CONFIG_BYTES: usize = 64 * 1024;
 /// Maximum number of such configs.
-const MOST_DRAFTS: usize = 100;
+const MAX_PENDING_CONFIGS: usize = 100;
 
 /// The effect of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The cluster must apply a change.
-    Wish(Wish),
+    ClusterChange(ClusterChange),
     /// No further action is needed.
     Done,
 }
@@ -25,9 +25,9 @@ pub enum Effect {
 /// Configs of topics that do not exist yet, because Kafka's tools write the config before the topic. The
 /// oldest are evicted first.
 #[derive(Debug, Default)]
-pub struct Drafts(Vec<(String, Config)>);
+pub struct PendingConfigs(Vec<(String, Config)>);
 
-impl Drafts {
+impl PendingConfigs {
     /// Returns the config stored for a future topic.
     pub fn get(&self, topic: &str) -> Option<&Config> {
         self.0.iter().find(|(name, _)| name == topic).map(|(_, config)| config)
@@ -40,7 +40,7 @@ impl Drafts {
 
     fn keep(&mut self, topic: &str, config: Config) {
         self.forget(topic);
-        if self.0.len() >= MOST_DRAFTS {
+        if self.0.len() >= MAX_PENDING_CONFIGS {
             self.0.remove(0);
         }
         self.0.push((topic.to_owned(), config));
@@ -53,8 +53,8 @@ impl Drafts {
 /// Returns `NodeExists`, `BadArguments`, or `NoAuth` if clients cannot create this node.
 pub fn create(
     cluster: &impl Cluster,
-    drafts: &mut Drafts,
-    place: Place<'_>,
+    drafts: &mut PendingConfigs,
+    place: NodeKind<'_>,
     exists: bool,
     data: &[u8],
 ) -> Result<Effect, Code> {
@@ -62,16 +62,16 @@ pub fn create(
         return Err(Code::NodeExists);
     }
     match place {
-        Place::Topic(topic) => {
+        NodeKind::Topic(topic) => {
             let (name, assignment) = (topic.to_owned(), read_assignment(data)?);
             let config = drafts.get(topic).cloned().unwrap_or_default();
-            Ok(Effect::Wish(Wish::CreateTopic(name, assignment, config)))
+            Ok(Effect::ClusterChange(ClusterChange::CreateTopic(name, assignment, config)))
         }
-        Place::TopicConfig(_) | Place::BrokerConfig(_) => set_config(cluster, drafts, place, data),
+        NodeKind::TopicConfig(_) | NodeKind::BrokerConfig(_) => set_config(cluster, drafts, place, data),
         // Kafka ignores the deletion of a nonexistent topic.
-        Place::Deletion(topic) if !cluster.has_topic(topic) => Ok(Effect::Done),
-        Place::Deletion(topic) => Ok(Effect::Wish(Wish::DeleteTopic(topic.to_owned()))),
-        Place::Notice => Ok(Effect::Done),
+        NodeKind::Deletion(topic) if !cluster.has_topic(topic) => Ok(Effect::Done),
+        NodeKind::Deletion(topic) => Ok(Effect::ClusterChange(ClusterChange::DeleteTopic(topic.to_owned()))),
+        NodeKind::ConfigChange => Ok(Effect::Done),
         _ => Err(Code::NoAuth),
     }
 }
@@ -82,45 +82,47 @@ pub fn create(
 /// Returns `BadArguments`, or `NoAuth` if clients cannot write this node.
 pub fn set(
     cluster: &impl Cluster,
-    drafts: &mut Drafts,
-    place: Place<'_>,
+    drafts: &mut PendingConfigs,
+    place: NodeKind<'_>,
     data: &[u8],
 ) -> Result<Effect, Code> {
     match place {
-        Place::Topic(topic) => {
+        NodeKind::Topic(topic) => {
             let assignment = read_assignment(data)?;
             let now = cluster.partitions(topic).ok_or(Code::NoNode)?.len();
             match assignment.len() {
                 // Kafka only considers added partitions.
                 same if same == now => Ok(Effect::Done),
                 fewer if fewer < now => Err(Code::BadArguments),
-                _ => Ok(Effect::Wish(Wish::GrowTopic(topic.to_owned(), assignment))),
+                _ => Ok(Effect::ClusterChange(ClusterChange::GrowTopic(topic.to_owned(), assignment))),
             }
         }
-        Place::TopicConfig(_) | Place::BrokerConfig(_) => set_config(cluster, drafts, place, data),
+        NodeKind::TopicConfig(_) | NodeKind::BrokerConfig(_) => set_config(cluster, drafts, place, data),
         _ => Err(Code::NoAuth),
     }
 }
 
 fn set_config(
     cluster: &impl Cluster,
-    drafts: &mut Drafts,
-    place: Place<'_>,
+    drafts: &mut PendingConfigs,
+    place: NodeKind<'_>,
     data: &[u8],
 ) -> Result<Effect, Code> {
     let config = read_config(data)?;
     match place {
-        Place::TopicConfig(topic) if cluster.has_topic(topic) => {
-            Ok(Effect::Wish(Wish::ConfigureTopic(topic.to_owned(), config)))
+        NodeKind::TopicConfig(topic) if cluster.has_topic(topic) => {
+            Ok(Effect::ClusterChange(ClusterChange::ConfigureTopic(topic.to_owned(), config)))
         }
-        Place::TopicConfig(topic) => {
-            if data.len() > LONGEST_DRAFT || cluster.check_topic_config(&config).is_err() {
+        NodeKind::TopicConfig(topic) => {
+            if data.len() > MAX_PENDING_CONFIG_BYTES || cluster.check_topic_config(&config).is_err() {
                 return Err(Code::BadArguments);
             }
             drafts.keep(topic, config);
             Ok(Effect::Done)
         }
-        Place::BrokerConfig(broker) => Ok(Effect::Wish(Wish::ConfigureBrokers(broker, config))),
+        NodeKind::BrokerConfig(broker) => {
+            Ok(Effect::ClusterChange(ClusterChange::ConfigureBrokers(broker, config)))
+        }
         _ => Err(Code::NoAuth),
     }
 }

@@ -6,22 +6,22 @@ use std::collections::HashMap;
 use milena_crds::user::{AclOperation, AclResourceType};
 use serde::{Deserialize, Serialize};
 
-use super::answers::Question;
+use super::rbac_cache::AccessReview;
 
 /// Hours for which an unconfirmed grant is kept. Age is measured against the newest decision, so grants do
 /// not expire during an outage.
-const KEPT_FOR: u64 = 24;
+const RETENTION_HOURS: u64 = 24;
 
 /// The last known grants, by user. Denials are not stored.
 #[derive(Debug, Default)]
-pub struct LastAnswers {
-    of: HashMap<String, HashMap<Question, u64>>,
+pub struct SavedGrants {
+    of: HashMap<String, HashMap<AccessReview, u64>>,
     newest: u64,
 }
 
 /// The on-disk form of a grant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct LastAnswer {
+pub struct SavedGrant {
     user: String,
     operation: AclOperation,
     kind: AclResourceType,
@@ -30,16 +30,16 @@ pub struct LastAnswer {
     hour: u64,
 }
 
-impl LastAnswers {
+impl SavedGrants {
     /// Returns whether the most recent decision on this review was a grant.
     #[must_use]
-    pub fn allows(&self, user: &str, question: &Question) -> bool {
+    pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.of.get(user).is_some_and(|known| known.contains_key(question))
     }
 
     /// Records a decision made in `hour`. Returns whether the state changed and should be saved. Repeating
     /// the same grant causes at most one change per hour.
-    pub fn note(&mut self, user: &str, question: &Question, allowed: bool, hour: u64) -> bool {
+    pub fn note(&mut self, user: &str, question: &AccessReview, allowed: bool, hour: u64) -> bool {
         self.newest = self.newest.max(hour);
         if !allowed {
             return self.of.get_mut(user).is_some_and(|known| known.remove(question).is_some());
@@ -52,14 +52,14 @@ impl LastAnswers {
     }
 
     /// Evicts expired grants and returns the rest for saving.
-    pub fn kept(&mut self) -> Vec<LastAnswer> {
+    pub fn kept(&mut self) -> Vec<SavedGrant> {
         let newest = self.newest;
         self.of.retain(|_, known| {
-            known.retain(|_, hour| hour.saturating_add(KEPT_FOR) > newest);
+            known.retain(|_, hour| hour.saturating_add(RETENTION_HOURS) > newest);
             !known.is_empty()
         });
         let answers = self.of.iter().flat_map(|(user, known)| known.iter().map(move |one| (user, one)));
-        let kept = answers.map(|(user, (question, hour))| LastAnswer {
+        let kept = answers.map(|(user, (question, hour))| SavedGrant {
             user: user.clone(),
             operation: question.operation,
             kind: question.kind,
@@ -70,11 +70,11 @@ impl LastAnswers {
     }
 }
 
-impl FromIterator<LastAnswer> for LastAnswers {
-    fn from_iter<T: IntoIterator<Item = LastAnswer>>(kept: T) -> LastAnswers {
-        let mut answers = LastAnswers::default();
-        for LastAnswer { user, operation, kind, name, hour } in kept {
-            let question = Question { operation, kind, name: name.map(Into::into) };
+impl FromIterator<SavedGrant> for SavedGrants {
+    fn from_iter<T: IntoIterator<Item = SavedGrant>>(kept: T) -> SavedGrants {
+        let mut answers = SavedGrants::default();
+        for SavedGrant { user, operation, kind, name, hour } in kept {
+            let question = AccessReview { operation, kind, name: name.map(Into::into) };
             answers.note(&user, &question, true, hour);
         }
         answers
@@ -85,8 +85,8 @@ impl FromIterator<LastAnswer> for LastAnswers {
 mod tests {
     use super::*;
 
-    fn read(name: &str) -> Question {
-        Question {
+    fn read(name: &str) -> AccessReview {
+        AccessReview {
             operation: AclOperation::Read,
             kind: AclResourceType::Topic,
             name: (!name.is_empty()).then(|| name.into()),
@@ -94,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_allowed_last_is_known() {
-        let mut answers = LastAnswers::default();
+    fn latest_decision_is_remembered() {
+        let mut answers = SavedGrants::default();
         assert!(answers.note("a", &read("orders"), true, 1));
         assert!(!answers.note("a", &read("orders"), true, 1), "unchanged");
         assert!(!answers.note("a", &read("bills"), false, 1));
@@ -106,15 +106,15 @@ mod tests {
     }
 
     #[test]
-    fn it_is_kept_until_others_are_a_day_newer() {
-        let mut answers = LastAnswers::default();
+    fn grant_expires_a_day_behind_the_newest_decision() {
+        let mut answers = SavedGrants::default();
         answers.note("a", &read("orders"), true, 1);
-        answers.note("a", &read(""), true, KEPT_FOR);
+        answers.note("a", &read(""), true, RETENTION_HOURS);
         let text = serde_json::to_string(&answers.kept()).unwrap();
-        let kept: Vec<LastAnswer> = serde_json::from_str(&text).unwrap();
-        let mut again: LastAnswers = kept.into_iter().collect();
+        let kept: Vec<SavedGrant> = serde_json::from_str(&text).unwrap();
+        let mut again: SavedGrants = kept.into_iter().collect();
         assert!(again.allows("a", &read("orders")) && again.allows("a", &read("")));
-        again.note("b", &read(""), true, KEPT_FOR + 1);
+        again.note("b", &read(""), true, RETENTION_HOURS + 1);
         assert_eq!(again.kept().len(), 2);
         assert!(!again.allows("a", &read("orders")));
     }

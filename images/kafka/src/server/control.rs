@@ -8,20 +8,20 @@ use tokio::{
 };
 
 use super::Event;
-use crate::{Done, state};
+use crate::{CliResult, state};
 
 const SOCKET: &str = "orders";
 /// Maximum line length in bytes.
-const LONGEST_LINE: u64 = 16 << 10;
+const MAX_LINE_BYTES: u64 = 16 << 10;
 
 /// A control request that awaits its response.
-pub struct Order {
+pub struct ControlRequest {
     /// The request line: `stop`, `address`, `zookeeper`, or `advertise LISTENERS`.
     pub text: String,
     answer: oneshot::Sender<Result<String, String>>,
 }
 
-impl Order {
+impl ControlRequest {
     /// Sends the response if the requester is still waiting.
     pub fn answer(self, answer: Result<String, String>) {
         let _ = self.answer.send(answer);
@@ -31,7 +31,7 @@ impl Order {
 /// Reads a line without its terminator. Returns an empty string if there is no complete line.
 pub async fn read_line(stream: &mut BufReader<impl AsyncRead + Unpin>) -> String {
     let mut line = String::new();
-    let _ = stream.take(LONGEST_LINE).read_line(&mut line).await;
+    let _ = stream.take(MAX_LINE_BYTES).read_line(&mut line).await;
     line.strip_suffix('\n').unwrap_or_default().to_owned()
 }
 
@@ -41,27 +41,29 @@ pub fn listen(events: mpsc::UnboundedSender<Event>) {
     let Some(listener) = state::new_path(SOCKET).ok().and_then(|path| UnixListener::bind(path).ok()) else {
         return;
     };
-    let attend = async move |stream: UnixStream| {
+    let handle = async move |stream: UnixStream| {
         let (mut stream, (answer, answered)) = (BufReader::new(stream), oneshot::channel());
-        events.send(Event::Order(Order { text: read_line(&mut stream).await, answer })).ok()?;
+        events
+            .send(Event::ControlRequest(ControlRequest { text: read_line(&mut stream).await, answer }))
+            .ok()?;
         let line = answered.await.ok()?.map_or_else(|why| format!("-{why}\n"), |text| format!("+{text}\n"));
         stream.write_all(line.as_bytes()).await.ok()
     };
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let attend = attend.clone();
-            tokio::spawn(async move { attend(stream).await });
+            let handle = handle.clone();
+            tokio::spawn(async move { handle(stream).await });
         }
     });
 }
 
 /// Returns whether the main process is accepting control requests.
-pub async fn are_taken() -> bool {
+pub async fn is_listening() -> bool {
     UnixStream::connect(state::path(SOCKET)).await.is_ok()
 }
 
 /// Sends a control request and waits until it completes.
-pub async fn send(order: &str) -> Done<String> {
+pub async fn send(order: &str) -> CliResult<String> {
     let absent = |_| "no broker runs in this container";
     let mut stream = BufReader::new(UnixStream::connect(state::path(SOCKET)).await.map_err(absent)?);
     stream.write_all(format!("{}\n", order.replace('\n', " ")).as_bytes()).await.map_err(absent)?;

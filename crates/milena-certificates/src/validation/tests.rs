@@ -22,7 +22,7 @@ fn signed(params: &CertificateParams, key: &KeyPair, by: &CertificateParams, sig
 
 /// Bundles from public CAs contain such certificates for years, and so do many manually assembled chains.
 #[test]
-fn what_has_ended_behind_what_clients_need_keeps_nobody_from_serving() {
+fn expired_certificates_that_clients_do_not_need_are_ignored() {
     let [old, root, between, own] = [(); 4].map(|()| KeyPair::generate().unwrap());
     let (ended, middle) = (params("old", -900, -30), params("between", -300, 300));
     let shown = signed(&params("localhost", -1, 90), &own, &middle, &between);
@@ -30,7 +30,8 @@ fn what_has_ended_behind_what_clients_need_keeps_nobody_from_serving() {
     let (last, key) = (ended.self_signed(&old).unwrap().pem(), own.serialize_pem());
     let next = |from, to| signed(&params("between", from, to), &between, &params("root", -400, 400), &root);
     let (good, late, early) = (next(-300, 300), next(-300, -1), next(1, 300));
-    let judged = |chain: &[&str]| judge(&chain.concat(), &key, NOW).map(|given| given.names);
+    let judged =
+        |chain: &[&str]| validate_server_certificate(&chain.concat(), &key, NOW).map(|given| given.names);
     let taken = Ok(vec!["localhost".to_owned()]);
     assert_eq!(judged(&[&shown, &good, &crossed, &last]), taken);
     assert_eq!(judged(&[&shown, &late, &good]), taken, "the expired intermediate is still in the chain");

@@ -16,11 +16,11 @@ use crate::trust::{has_signed, is_key_of};
 use crate::{Validity, day};
 
 /// Maximum chain size in bytes. Clients reject larger handshakes.
-const LONGEST: usize = 64 * 1024;
+const MAX_CHAIN_BYTES: usize = 64 * 1024;
 
 /// A parsed certificate.
 #[derive(Clone, Debug)]
-pub struct Given {
+pub struct CertificateInfo {
     /// The subject, for display.
     pub subject: String,
     /// The host names and IP addresses in the subject alternative names.
@@ -48,7 +48,7 @@ pub enum Unusable {
     Missing,
     /// The chain is larger than clients accept.
     #[error(
-        "the chain has {0} bytes, but clients accept at most {LONGEST}: remove certificates that do not lead to the CA"
+        "the chain has {0} bytes, but clients accept at most {MAX_CHAIN_BYTES}: remove certificates that do not lead to the CA"
     )]
     TooLong(usize),
     /// A PEM section does not contain a valid certificate.
@@ -79,14 +79,14 @@ pub enum Unusable {
 ///
 /// # Errors
 /// Fails if brokers could not serve the certificate or clients would reject it.
-pub fn judge(chain: &str, key: &str, now: i64) -> Result<Given, Unusable> {
+pub fn validate_server_certificate(chain: &str, key: &str, now: i64) -> Result<CertificateInfo, Unusable> {
     let mut all = read_all(chain)?.into_iter();
     let own = all.next().ok_or(Unusable::Missing)?;
     own.check_time(now)?;
     // Only check the direct issuers. Clients stop at the first CA that they trust and ignore the rest of the
     // chain, such as an expired root that cross-signed the current root.
-    let signers: Vec<Given> = all.filter(|one| has_signed(&one.der, &own.der)).collect();
-    let leads_on = |one: &Given| one.check_time(now).is_ok() || has_signed(&one.der, &one.der);
+    let signers: Vec<CertificateInfo> = all.filter(|one| has_signed(&one.der, &own.der)).collect();
+    let leads_on = |one: &CertificateInfo| one.check_time(now).is_ok() || has_signed(&one.der, &one.der);
     if !signers.iter().any(leads_on) {
         signers.iter().try_for_each(|one| one.check_time(now))?;
     }
@@ -98,7 +98,7 @@ pub fn judge(chain: &str, key: &str, now: i64) -> Result<Given, Unusable> {
     if own.is_for_servers { Ok(own) } else { Err(Unusable::Purpose) }
 }
 
-impl Given {
+impl CertificateInfo {
     fn check_time(&self, now: i64) -> Result<(), Unusable> {
         let Validity { begin, end } = self.validity;
         if end <= now {
@@ -115,13 +115,13 @@ impl Given {
 ///
 /// # Errors
 /// Fails if the bundle is empty or too large, or if a certificate cannot be parsed.
-pub fn judge_authorities(certificates: &str) -> Result<Vec<Given>, Unusable> {
+pub fn parse_ca_bundle(certificates: &str) -> Result<Vec<CertificateInfo>, Unusable> {
     read_all(certificates)
 }
 
 /// Parses all certificates in a PEM text.
-pub(crate) fn read_all(text: &str) -> Result<Vec<Given>, Unusable> {
-    if text.len() > LONGEST {
+pub(crate) fn read_all(text: &str) -> Result<Vec<CertificateInfo>, Unusable> {
+    if text.len() > MAX_CHAIN_BYTES {
         return Err(Unusable::TooLong(text.len()));
     }
     let read = |(index, der): (usize, Option<CertificateDer<'static>>)| {
@@ -133,7 +133,7 @@ pub(crate) fn read_all(text: &str) -> Result<Vec<Given>, Unusable> {
 }
 
 /// Returns the most recently issued certificate.
-pub(crate) fn newest(all: &[Given]) -> Option<&Given> {
+pub(crate) fn newest(all: &[CertificateInfo]) -> Option<&CertificateInfo> {
     all.iter().max_by_key(|one| one.validity.begin)
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn pem(der: &CertificateDer<'_>) -> String {
     pem::encode_config(&Pem::new("CERTIFICATE", der.as_ref()), lines)
 }
 
-fn read(der: CertificateDer<'static>) -> Option<Given> {
+fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
     let (rest, certificate) = X509Certificate::from_der(&der).ok()?;
     if !rest.is_empty() {
         return None;
@@ -166,7 +166,7 @@ fn read(der: CertificateDer<'static>) -> Option<Given> {
         begin: certificate.validity().not_before.timestamp(),
         end: certificate.validity().not_after.timestamp(),
     };
-    Some(Given {
+    Some(CertificateInfo {
         subject: certificate.subject().to_string(),
         names,
         validity,

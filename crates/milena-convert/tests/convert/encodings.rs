@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_file_means_the_same_however_it_was_saved() {
+fn encoding_and_line_endings_do_not_matter() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     for name in SAMPLES {
         let text = sample(name);
@@ -34,7 +34,7 @@ fn a_file_means_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn quotes_around_a_setting_are_no_part_of_it() {
+fn quotes_around_values_are_stripped() {
     let converted = converted("-", "broker.id=1\nnum.partitions=\"3\"").unwrap();
     assert_eq!(
         find(&converted, "KafkaCluster", "kafka-milena")["spec"]["config"],
@@ -43,7 +43,7 @@ fn quotes_around_a_setting_are_no_part_of_it() {
 }
 
 #[test]
-fn json_is_read_as_a_list_and_as_one_object_behind_another() {
+fn json_lists_and_streams_are_parsed() {
     let text = sample("zones.yaml");
     let objects: Vec<Value> = text.split("---\n").map(|one| serde_yaml::from_str(one).unwrap()).collect();
     let stream: String = objects.iter().map(|object| format!("{object:#}\n").replace("  ", "\t")).collect();
@@ -54,7 +54,7 @@ fn json_is_read_as_a_list_and_as_one_object_behind_another() {
 }
 
 #[test]
-fn what_cannot_be_read_is_said_with_its_line() {
+fn parse_errors_include_the_line() {
     let doubling: String =
         (1..60).map(|level| format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1)).collect();
     for (text, said) in [

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Failure,
-    plan::{listeners::Address, quorum::MeetingPoint},
+    plan::{listeners::Address, quorum::Rendezvous},
 };
 
 /// Delay before a container logs what it is waiting for. A controller that has not responded by then is
@@ -24,15 +24,15 @@ use crate::{
 const QUIET_WAIT: Duration = Duration::from_secs(3);
 /// A ZooKeeper that has not responded within this time is assumed to require authentication rather than to be
 /// electing a leader.
-const MUTE_ZOOKEEPER_PATIENCE: Duration = Duration::from_secs(60);
+const UNRESPONSIVE_ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which the host checks that the rendezvous point, which may have been re-created, still has its
 /// address.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 /// Longer check interval for a real Kafka controller, which logs a warning on every check.
-const MUTE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const UNRESPONSIVE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a container without data waits before claiming the host role, which gives priority to a container
 /// with data and to broker 1.
-pub const PRECEDENCE: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
+pub const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
 /// A connection to the rendezvous point.
 enum Connection {
@@ -42,11 +42,11 @@ enum Connection {
 }
 
 /// The result of reading the host record at the rendezvous point.
-enum Finding {
+enum RecordState {
     /// Nothing listens at the rendezvous point.
     Absent,
     /// The rendezvous point accepts connections but does not respond.
-    Mute,
+    Unresponsive,
     /// No host responds at the recorded address. Holds the record's version.
     Vacant(i32),
     Mine,
@@ -54,18 +54,18 @@ enum Finding {
 }
 
 /// One container's state in the host election.
-pub struct Meeting {
-    point: MeetingPoint,
+pub struct HostElection {
+    point: Rendezvous,
     peers: Arc<PeerPort>,
     connection: Option<Connection>,
     /// The local address of this container's connection to the rendezvous point.
     pub own_ip: Option<IpAddr>,
 }
 
-impl Meeting {
+impl HostElection {
     /// Creates the state without connecting.
-    pub fn new(point: MeetingPoint, peers: Arc<PeerPort>) -> Meeting {
-        Meeting { point, peers, connection: None, own_ip: None }
+    pub fn new(point: Rendezvous, peers: Arc<PeerPort>) -> HostElection {
+        HostElection { point, peers, connection: None, own_ip: None }
     }
 
     /// Returns the host's address, or `None` if this container becomes the host. The container claims the
@@ -75,16 +75,16 @@ impl Meeting {
         loop {
             let finding = self.read_record().await;
             let (now, place) = (Instant::now(), self.point.address.clone());
-            vacant_since = matches!(finding, Finding::Vacant(_)).then(|| vacant_since.unwrap_or(now));
-            mute_since = matches!(finding, Finding::Mute).then(|| mute_since.unwrap_or(now));
+            vacant_since = matches!(finding, RecordState::Vacant(_)).then(|| vacant_since.unwrap_or(now));
+            mute_since = matches!(finding, RecordState::Unresponsive).then(|| mute_since.unwrap_or(now));
             let lasts = |since: Option<Instant>, span| since.is_some_and(|since| now - since >= span);
             let mute_patience =
-                if self.point.chroot.is_some() { MUTE_ZOOKEEPER_PATIENCE } else { QUIET_WAIT };
+                if self.point.chroot.is_some() { UNRESPONSIVE_ZOOKEEPER_TIMEOUT } else { QUIET_WAIT };
             let is_given_up = lasts(mute_since, mute_patience)
                 || self.point.patience.is_some_and(|patience| lasts(Some(begun), patience));
             match (finding, claim_after) {
-                (Finding::Host(address), _) => return Some(address),
-                (Finding::Vacant(version), Some(pause)) if lasts(vacant_since, pause) => {
+                (RecordState::Host(address), _) => return Some(address),
+                (RecordState::Vacant(version), Some(pause)) if lasts(vacant_since, pause) => {
                     // Set this before the claim, because other containers probe the address as soon as they
                     // read it.
                     self.peers.is_host.store(true, Ordering::Relaxed);
@@ -93,7 +93,7 @@ impl Meeting {
                     }
                     self.peers.is_host.store(false, Ordering::Relaxed);
                 }
-                (Finding::Absent | Finding::Mute, Some(_)) if is_given_up => {
+                (RecordState::Absent | RecordState::Unresponsive, Some(_)) if is_given_up => {
                     if !place.is_loopback() {
                         say!(
                             "milena: no response from {place}, which is used for broker discovery; starting as a single broker"
@@ -105,7 +105,7 @@ impl Meeting {
                 (finding, _) if !has_told && now - begun >= QUIET_WAIT => {
                     has_told = true;
                     match finding {
-                        Finding::Vacant(_) => say!(
+                        RecordState::Vacant(_) => say!(
                             "milena: waiting for the container that has this broker's data. If it was removed permanently, \
                              start this container with an empty volume"
                         ),
@@ -125,7 +125,7 @@ impl Meeting {
         loop {
             let place = self.point.address.clone();
             match self.read_record().await {
-                Finding::Host(other) => {
+                RecordState::Host(other) => {
                     return format!(
                         "according to {place}, the container at {other} has this cluster's data, but this container has data too. \
                          Give an empty volume to the container whose data is not needed"
@@ -134,7 +134,7 @@ impl Meeting {
                 }
                 // A single lost or stale record is harmless. Repeated replacements mean that another host
                 // competes for it.
-                Finding::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
+                RecordState::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
                     replaced += 1_u64;
                     if replaced == 3 {
                         say!(
@@ -143,14 +143,16 @@ impl Meeting {
                         );
                     }
                 }
-                Finding::Mute if self.point.chroot.is_none() => sleep(MUTE_CHECK_INTERVAL).await,
+                RecordState::Unresponsive if self.point.chroot.is_none() => {
+                    sleep(UNRESPONSIVE_CHECK_INTERVAL).await
+                }
                 _ => {}
             }
             sleep(RECORD_CHECK_INTERVAL).await;
         }
     }
 
-    async fn read_record(&mut self) -> Finding {
+    async fn read_record(&mut self) -> RecordState {
         let record = match &mut self.connection {
             Some(connection) => connection.read().await,
             None => None,
@@ -163,23 +165,23 @@ impl Meeting {
             },
         };
         if address == HERE {
-            return Finding::Host(self.point.address.clone());
+            return RecordState::Host(self.point.address.clone());
         }
-        let Some(address) = Address::parse(&address) else { return Finding::Vacant(version) };
+        let Some(address) = Address::parse(&address) else { return RecordState::Vacant(version) };
         let address = address.or_host(&self.point.address.host);
         match async { ask(&mut connect(&address).await?, "hello").await }.await {
-            Some(greeting) if greeting == self.peers.greeting => Finding::Mine,
-            Some(greeting) if greeting.starts_with("hosts\t") => Finding::Host(address),
-            _ => Finding::Vacant(version),
+            Some(greeting) if greeting == self.peers.greeting => RecordState::Mine,
+            Some(greeting) if greeting.starts_with("hosts\t") => RecordState::Host(address),
+            _ => RecordState::Vacant(version),
         }
     }
 
     /// Reconnects and reads the record. Falls back to the line protocol, because the configured ZooKeeper may
     /// be a container of this image.
-    async fn connect(&mut self) -> Result<(i32, String), Finding> {
+    async fn connect(&mut self) -> Result<(i32, String), RecordState> {
         self.connection = None;
         for chroot in self.point.chroot.iter().map(Some).chain([None]) {
-            let stream = connect(&self.point.address).await.ok_or(Finding::Absent)?;
+            let stream = connect(&self.point.address).await.ok_or(RecordState::Absent)?;
             self.own_ip = stream.get_ref().local_addr().ok().map(|own| own.ip().to_canonical());
             let mut connection = match chroot {
                 Some(chroot) => {
@@ -189,11 +191,11 @@ impl Meeting {
                 }
                 None => Connection::Container(stream),
             };
-            let record = connection.read().await.ok_or(Finding::Mute)?;
+            let record = connection.read().await.ok_or(RecordState::Unresponsive)?;
             self.connection = Some(connection);
             return Ok(record);
         }
-        Err(Finding::Mute)
+        Err(RecordState::Unresponsive)
     }
 
     /// Writes this container's address if the record still has `version`. Returns whether it did, or `None`

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// A token bucket. Its balance can go negative, and the client is throttled until it is back at zero.
 #[derive(Clone, Debug)]
-pub struct Allowance {
+pub struct TokenBucket {
     /// Refill rate, in tokens per second.
     rate: f64,
     /// Bucket capacity, which is the maximum burst, in tokens.
@@ -14,7 +14,7 @@ pub struct Allowance {
     at: Duration,
 }
 
-impl Allowance {
+impl TokenBucket {
     /// Creates a full bucket that refills at `rate` tokens per second and holds the tokens for a window of
     /// `over`. `now` is relative to an arbitrary fixed instant.
     #[must_use]
@@ -73,8 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_beyond_is_waited_for() {
-        let mut allowance = Allowance::new(100.0, OVER, seconds(5));
+    fn excess_usage_is_throttled() {
+        let mut allowance = TokenBucket::new(100.0, OVER, seconds(5));
         assert_eq!(allowance.spend(1000.0, seconds(5)), Duration::ZERO, "a burst of 10 seconds is allowed");
         assert_eq!(allowance.spend(200.0, seconds(5)), seconds(2));
         assert_eq!(allowance.wait_at(seconds(6)), seconds(1));
@@ -86,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_may_be_used_of_a_rate_of_nothing() {
-        let mut allowance = Allowance::new(0.0, OVER, seconds(0));
+    fn zero_rate_throttles_forever() {
+        let mut allowance = TokenBucket::new(0.0, OVER, seconds(0));
         assert_eq!(allowance.spend(0.0, seconds(0)), Duration::ZERO);
         assert_eq!(allowance.until_full(seconds(0)), Duration::ZERO);
         assert_eq!(allowance.spend(1.0, seconds(1)), Duration::MAX);
@@ -97,8 +97,8 @@ mod tests {
     proptest! {
         /// A client that honors its throttle times never exceeds the rate plus one burst.
         #[test]
-        fn whoever_waits_as_told_keeps_to_the_rate(amounts in prop::collection::vec(0u32..5000, 1..50)) {
-            let (mut allowance, mut now, mut used) = (Allowance::new(100.0, OVER, seconds(0)), seconds(0), 0.0);
+        fn throttled_client_stays_within_rate(amounts in prop::collection::vec(0u32..5000, 1..50)) {
+            let (mut allowance, mut now, mut used) = (TokenBucket::new(100.0, OVER, seconds(0)), seconds(0), 0.0);
             for amount in amounts {
                 used += f64::from(amount);
                 now += allowance.spend(f64::from(amount), now);

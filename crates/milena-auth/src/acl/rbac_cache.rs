@@ -11,15 +11,15 @@ use milena_crds::user::{AclOperation, AclResourceType};
 use super::operations::implying;
 
 /// Age at which a grant is refreshed.
-pub const ALLOWED_FOR: Duration = Duration::from_secs(45);
+pub const GRANT_REFRESH_AGE: Duration = Duration::from_secs(45);
 /// Age at which a denial expires.
-pub const REFUSED_FOR: Duration = Duration::from_secs(5);
+pub const DENIAL_TTL: Duration = Duration::from_secs(5);
 /// Idle time after which an unused grant is evicted.
-pub const KEPT_FOR: Duration = Duration::from_secs(600);
+pub const IDLE_TTL: Duration = Duration::from_secs(600);
 
 /// An RBAC query: whether a user may perform an operation on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Question {
+pub struct AccessReview {
     /// The operation. Its lowercase name is the RBAC verb.
     pub operation: AclOperation,
     /// The resource type.
@@ -30,26 +30,26 @@ pub struct Question {
 
 /// A cached decision. `since` is relative to an arbitrary fixed instant.
 #[derive(Clone, Copy, Debug)]
-struct Answer {
+struct Decision {
     allowed: bool,
     since: Duration,
 }
 
 /// The cached RBAC decisions for one user.
 #[derive(Debug, Default)]
-pub struct Answers {
-    of: HashMap<(AclResourceType, AclOperation), Names>,
+pub struct RbacCache {
+    of: HashMap<(AclResourceType, AclOperation), Decisions>,
 }
 
 #[derive(Debug, Default)]
-struct Names {
-    all: Option<Answer>,
-    some: HashMap<Arc<str>, Answer>,
+struct Decisions {
+    all: Option<Decision>,
+    some: HashMap<Arc<str>, Decision>,
     /// When any of these decisions was last needed.
     needed: Duration,
 }
 
-impl Answers {
+impl RbacCache {
     /// Returns whether the user may perform an operation, or `None` on a cache miss. Does not allocate.
     #[must_use]
     pub fn may(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Option<bool> {
@@ -68,17 +68,22 @@ impl Answers {
 
     /// Returns the uncached reviews that cover all resources of the type. Callers run these first.
     #[must_use]
-    pub fn open_of_all(&self, operation: AclOperation, kind: AclResourceType) -> Vec<Question> {
+    pub fn open_of_all(&self, operation: AclOperation, kind: AclResourceType) -> Vec<AccessReview> {
         let is_open = |operation: &&AclOperation| {
             self.of.get(&(kind, **operation)).is_none_or(|names| names.all.is_none())
         };
         let open = implying(operation).iter().filter(is_open);
-        open.map(|operation| Question { operation: *operation, kind, name: None }).collect()
+        open.map(|operation| AccessReview { operation: *operation, kind, name: None }).collect()
     }
 
     /// Returns the reviews still needed for one resource after those from [`Self::open_of_all`] have run.
     #[must_use]
-    pub fn open_of_one(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Vec<Question> {
+    pub fn open_of_one(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> Vec<AccessReview> {
         if self.may(operation, kind, name).is_some() {
             return Vec::new();
         }
@@ -86,7 +91,8 @@ impl Answers {
             self.of.get(&(kind, **operation)).is_none_or(|names| !names.some.contains_key(name))
         };
         let open = implying(operation).iter().filter(is_open);
-        open.map(|operation| Question { operation: *operation, kind, name: Some(Arc::from(name)) }).collect()
+        open.map(|operation| AccessReview { operation: *operation, kind, name: Some(Arc::from(name)) })
+            .collect()
     }
 
     /// Marks the decisions for an operation as in use, which delays their eviction.
@@ -97,9 +103,9 @@ impl Answers {
     }
 
     /// Records a decision. Returns whether it reverses a cached decision.
-    pub fn note(&mut self, question: &Question, allowed: bool, now: Duration) -> bool {
+    pub fn note(&mut self, question: &AccessReview, allowed: bool, now: Duration) -> bool {
         let names = self.of.entry((question.kind, question.operation)).or_default();
-        let answer = Answer { allowed, since: now };
+        let answer = Decision { allowed, since: now };
         let former = match &question.name {
             None => names.all.replace(answer),
             Some(name) => names.some.insert(name.clone(), answer),
@@ -109,25 +115,25 @@ impl Answers {
 
     /// Evicts expired denials and idle entries. Returns whether any denial expired.
     pub fn forget(&mut self, now: Duration) -> bool {
-        let is_old = |answer: &Answer| !answer.allowed && now >= answer.since + REFUSED_FOR;
+        let is_old = |answer: &Decision| !answer.allowed && now >= answer.since + DENIAL_TTL;
         let mut refused = false;
         self.of.retain(|_, names| {
             let before = names.some.len();
             names.some.retain(|_, answer| !is_old(answer));
             let all = names.all.take_if(|answer| is_old(answer));
             refused |= all.is_some() || names.some.len() < before;
-            now < names.needed + KEPT_FOR && (names.all.is_some() || !names.some.is_empty())
+            now < names.needed + IDLE_TTL && (names.all.is_some() || !names.some.is_empty())
         });
         refused
     }
 
     /// Returns the grants that are due for a refresh.
     #[must_use]
-    pub fn due(&self, now: Duration) -> Vec<Question> {
-        let is_due = |answer: &Answer| answer.allowed && now >= answer.since + ALLOWED_FOR;
+    pub fn due(&self, now: Duration) -> Vec<AccessReview> {
+        let is_due = |answer: &Decision| answer.allowed && now >= answer.since + GRANT_REFRESH_AGE;
         let mut due = Vec::new();
         for ((kind, operation), names) in &self.of {
-            let question = |name| Question { operation: *operation, kind: *kind, name };
+            let question = |name| AccessReview { operation: *operation, kind: *kind, name };
             due.extend(names.all.filter(|answer| is_due(answer)).map(|_| question(None)));
             let some = names.some.iter().filter(|(_, answer)| is_due(answer));
             due.extend(some.map(|(name, _)| question(Some(name.clone()))));
@@ -136,12 +142,12 @@ impl Answers {
     }
 
     /// Returns all cached grants.
-    pub fn allowed(&self) -> impl Iterator<Item = Question> + '_ {
+    pub fn allowed(&self) -> impl Iterator<Item = AccessReview> + '_ {
         self.of.iter().flat_map(|((kind, operation), names)| {
             let all = names.all.filter(|answer| answer.allowed).map(|_| None);
             let some = names.some.iter().filter(|(_, answer)| answer.allowed);
             let names = all.into_iter().chain(some.map(|(name, _)| Some(name.clone())));
-            names.map(|name| Question { operation: *operation, kind: *kind, name })
+            names.map(|name| AccessReview { operation: *operation, kind: *kind, name })
         })
     }
 }
@@ -155,7 +161,7 @@ mod tests {
     const START: Duration = Duration::from_secs(1000);
 
     /// Runs the missing reviews against a fake API server that grants only `allowed`. Returns their count.
-    fn ask(answers: &mut Answers, operation: AclOperation, name: &str, allowed: &[Question]) -> usize {
+    fn ask(answers: &mut RbacCache, operation: AclOperation, name: &str, allowed: &[AccessReview]) -> usize {
         answers.need(operation, Topic, START);
         let mut asked = 0;
         for of_all in [true, false] {
@@ -171,13 +177,13 @@ mod tests {
         asked
     }
 
-    fn question(operation: AclOperation, name: Option<&str>) -> Question {
-        Question { operation, kind: Topic, name: name.map(Arc::from) }
+    fn question(operation: AclOperation, name: Option<&str>) -> AccessReview {
+        AccessReview { operation, kind: Topic, name: name.map(Arc::from) }
     }
 
     #[test]
-    fn who_may_do_it_on_all_names_is_asked_no_further() {
-        let mut answers = Answers::default();
+    fn grant_on_all_resources_needs_no_further_reviews() {
+        let mut answers = RbacCache::default();
         assert_eq!(answers.may(Write, Topic, "a"), None);
         assert_eq!(ask(&mut answers, Write, "a", &[question(Write, None)]), 1);
         assert_eq!(answers.may(Write, Topic, "b"), Some(true));
@@ -187,8 +193,8 @@ mod tests {
     }
 
     #[test]
-    fn names_are_asked_one_by_one() {
-        let mut answers = Answers::default();
+    fn resources_are_reviewed_individually() {
+        let mut answers = RbacCache::default();
         let allowed = [question(Read, Some("a"))];
         assert_eq!(ask(&mut answers, Read, "a", &allowed), 2);
         assert_eq!(answers.may(Read, Topic, "a"), Some(true));
@@ -201,20 +207,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_allowed_is_asked_again_and_the_rest_forgotten() {
-        let mut answers = Answers::default();
+    fn grants_are_refreshed_and_denials_expire() {
+        let mut answers = RbacCache::default();
         ask(&mut answers, Read, "a", &[question(Read, Some("a"))]);
         assert!(!answers.forget(START) && answers.due(START).is_empty());
-        assert!(answers.forget(START + REFUSED_FOR), "the denial for all topics expires");
+        assert!(answers.forget(START + DENIAL_TTL), "the denial for all topics expires");
         assert_eq!(answers.may(Read, Topic, "a"), Some(true));
-        let later = START + ALLOWED_FOR;
+        let later = START + GRANT_REFRESH_AGE;
         assert_eq!(answers.due(later), [question(Read, Some("a"))]);
         assert!(answers.note(&question(Read, Some("a")), false, later));
         assert!(!answers.note(&question(Read, Some("a")), false, later));
         assert_eq!(answers.may(Read, Topic, "a"), None);
         answers.note(&question(Read, None), false, later);
         assert_eq!(answers.may(Read, Topic, "a"), Some(false));
-        answers.forget(START + KEPT_FOR);
+        answers.forget(START + IDLE_TTL);
         assert!(answers.of.is_empty());
     }
 }

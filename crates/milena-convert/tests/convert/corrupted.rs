@@ -57,7 +57,7 @@ fn damage(text: &str, random: &mut StdRng) -> String {
 }
 
 #[test]
-fn damaged_files_give_objects_or_a_message() {
+fn corrupted_files_give_valid_resources_or_an_error() {
     let mut read = 0;
     for seed in 0..ROUNDS {
         let random = &mut StdRng::seed_from_u64(seed);

@@ -1,5 +1,9 @@
-//! Brokers that share a node are lost together. The scheduler keeps them apart where it can at that moment; here they come apart
-//! once there is a node for them, one at a time, when partitions can spare them. Where there is none, the status says so.
+//! Moves brokers that share a node onto separate nodes, so that one node failure does not take down several
+//! brokers.
+//!
+//! The scheduler only spreads pods when it places them. When a free node appears later, this module restarts
+//! one broker at a time, as soon as its partitions can tolerate that. If no node is free, the status reports
+//! it.
 
 mod nodes;
 
@@ -27,10 +31,11 @@ use crate::error::Error;
 use crate::reconciler;
 use crate::state::Handle;
 
-/// Annotation of the StatefulSet: brokers that were restarted to leave a node and came back to it, each with the nodes that were
-/// free then. Only another free node is a reason to try again.
+/// StatefulSet annotation that lists brokers that were restarted to leave a node but were scheduled back onto
+/// it, with the nodes that were free at the time. The operator only tries again when a different node is
+/// free.
 const TRIED: &str = "milena.dev/tried-to-part";
-/// How often it is looked.
+/// Interval between checks for brokers that share a node.
 const PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of free nodes considered per broker. Their names go into an annotation and a condition.
 const MAX_CANDIDATES: usize = 20;
@@ -38,7 +43,7 @@ const MAX_CANDIDATES: usize = 20;
 /// Limits how many clusters hold a list of all Nodes at once.
 static NODE_SCANS: Semaphore = Semaphore::const_new(1);
 
-/// Looks after one cluster for as long as the operator runs.
+/// Checks one cluster periodically until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
         if !context.working().await || handle.is_closed() {
@@ -48,7 +53,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
         match check_shared_nodes(&handle, &context).instrument(span).await {
             Ok(shared) => tell(&handle, shared),
             Err(error) if error.is_harmless() => {}
-            Err(error) => tracing::debug!(%error, "it is not known whether brokers share a node"),
+            Err(error) => tracing::debug!(%error, "cannot check whether brokers share a node"),
         }
         if timeout(PERIOD, context.deposed()).await.is_ok() {
             tell(&handle, None);
@@ -56,7 +61,7 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
     }
 }
 
-/// Has the status say it, where it is news.
+/// Wakes the cluster reconciler to update the status if the message changed.
 fn tell(handle: &Handle, shared: Option<String>) {
     let mut state = handle.state();
     if state.shared_nodes != shared {
@@ -66,7 +71,8 @@ fn tell(handle: &Handle, shared: Option<String>) {
     }
 }
 
-/// Which brokers share a node, and what is done about it; none where none do.
+/// Returns a message that says which brokers share a node and what the operator does about it, or None if no
+/// brokers do.
 async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option<String>, Error> {
     let Some(cluster) = handle.state().cluster.clone() else { return Ok(None) };
     if is_paused(&cluster) || cluster.metadata.deletion_timestamp.is_some() {
@@ -92,16 +98,18 @@ async fn check_shared_nodes(handle: &Handle, context: &Context) -> Result<Option
         .iter()
         .map(|(node, brokers)| format!("brokers {} run on node {node}", list(brokers)))
         .collect();
-    let text = format!("{}: if it is lost, so are they together", text.join(", "));
+    let text = format!("{}: one node failure would take down several brokers", text.join(", "));
     let mut options = cluster.spec.pools.iter().map(|pool| &pool.pod).chain([&cluster.spec.pod]);
     if options.any(|options| options.affinity.is_some() || options.topology_spread_constraints.is_some()) {
-        return Ok(Some(format!("{text}. spec.pod says where they run, and the operator leaves it at that")));
+        return Ok(Some(format!(
+            "{text}. The operator does not move them, because spec.pod sets their placement"
+        )));
     }
     let why = separate_brokers(handle, context, &cluster, &pods, &shared, (set, tried)).await?;
     Ok(Some(format!("{text}; {why}")))
 }
 
-/// Nodes with several brokers, and those.
+/// Returns the nodes that run more than one broker, with the ids of those brokers.
 fn shared(cluster: &str, pods: &[Pod]) -> BTreeMap<String, BTreeSet<i32>> {
     let mut all: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
@@ -118,7 +126,8 @@ fn list(brokers: &BTreeSet<i32>) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Restarts a broker that another node is free for; answers what is done, or what stands in the way.
+/// Restarts a broker if another node is free for it. Returns a message that describes the action or the
+/// obstacle.
 async fn separate_brokers(
     handle: &Handle,
     context: &Context,
@@ -133,7 +142,7 @@ async fn separate_brokers(
     let nodes = match list_paged(&api, pages, |node| Some(nodes::trim(node))).await {
         Ok(nodes) => nodes,
         Err(Error::Refused(reason)) => {
-            return Ok(format!("the operator may not see whether others are free ({reason})"));
+            return Ok(format!("the operator has no permission to look for free nodes ({reason})"));
         }
         Err(error) => return Err(error),
     };
@@ -159,7 +168,8 @@ async fn separate_brokers(
             kept.push(match fits.is_empty() {
                 true => format!("the volumes of broker {broker} are bound to its node"),
                 false => format!(
-                    "broker {broker} was restarted to leave, and came back: {} cannot take it",
+                    "broker {broker} was restarted but returned to the same node: it was not scheduled on \
+                     {}",
                     join(&fits)
                 ),
             });
@@ -167,14 +177,11 @@ async fn separate_brokers(
         }
         return restart(handle, context, cluster, &set, *broker, pods, (tried, fits)).await;
     }
-    Ok(if kept.is_empty() {
-        "there is no node for them that has none: add one".to_owned()
-    } else {
-        kept.join(", ")
-    })
+    Ok(if kept.is_empty() { "no suitable node is free: add a node".to_owned() } else { kept.join(", ") })
 }
 
-/// Restarts one broker as soon as partitions can spare it: the scheduler takes another node for it then.
+/// Restarts a broker if its partitions can tolerate that now, so that the scheduler places it on another
+/// node.
 async fn restart(
     handle: &Handle,
     context: &Context,
@@ -186,7 +193,7 @@ async fn restart(
 ) -> Result<String, Error> {
     let sets = Sets::among(&handle.state().owned);
     if sets.have_old_pods() || cluster.status.as_ref().is_some_and(|status| status.replacing.is_some()) {
-        return Ok("they come apart once other brokers have restarted".to_owned());
+        return Ok("they will be moved after other brokers have restarted".to_owned());
     }
     let mut pods_now = sets.read_pods(pods, Timestamp::now());
     for (id, pod) in &mut pods_now.by_broker {
@@ -194,11 +201,11 @@ async fn restart(
     }
     match handle.state().controller.next_restart(&pods_now) {
         Next::Restart(_) => {}
-        Next::Wait(why) => return Ok(format!("broker {broker} is to leave for another: {why}")),
+        Next::Wait(why) => return Ok(format!("broker {broker} is waiting to move to another node: {why}")),
         Next::Nothing => return Ok(String::new()),
     }
     context.may_write()?;
-    // Before it goes: it is not tried without end.
+    // Record the attempt before deleting the pod, so that it cannot repeat forever.
     tried.entry(broker).or_default().extend(free.clone());
     note(handle, context, set, &tried).await?;
     let name = cluster.spec.pod_name(&handle.name.1, broker);
@@ -206,22 +213,24 @@ async fn restart(
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &handle.name.0);
     let same = kube::api::Preconditions { uid, resource_version: None };
     within(api.delete(&name, &kube::api::DeleteParams::default().preconditions(same))).await?;
-    let note =
-        format!("{name} shares its node with another broker, and restarts to leave for {}", join(&free));
+    let note = format!(
+        "Restarting {name} to move it to {}, because it shares its node with another broker",
+        join(&free)
+    );
     context
         .tell(&cluster.object_ref(&()), EventType::Normal, "BrokerLeavesNode", "RestartBroker", note)
         .await;
-    Ok(format!("broker {broker} restarts to leave for another"))
+    Ok(format!("broker {broker} is restarting to move to another node"))
 }
 
-/// The StatefulSet as the watch has it.
+/// Returns the cluster's main StatefulSet from the cache.
 fn stateful_set(handle: &Handle) -> Option<StatefulSet> {
     let key = ("statefulsets".to_owned(), handle.name.1.clone());
     let set = handle.state().owned.get(&key).cloned()?;
     set.as_ref().clone().try_parse().ok()
 }
 
-/// Whether a broker has a pod that runs somewhere.
+/// Returns whether the pod exists, is scheduled and is not terminating.
 fn is_there(name: &str, pods: &[Pod]) -> bool {
     pods.iter().any(|pod| {
         pod.name_any() == name
@@ -230,7 +239,7 @@ fn is_there(name: &str, pods: &[Pod]) -> bool {
     })
 }
 
-/// By broker: nodes that it was to go to.
+/// The nodes that each broker already failed to move to.
 type Tried = BTreeMap<i32, BTreeSet<String>>;
 
 async fn note(handle: &Handle, context: &Context, set: &StatefulSet, tried: &Tried) -> Result<(), Error> {
@@ -251,7 +260,7 @@ fn join(nodes: &BTreeSet<String>) -> String {
     nodes.iter().map(String::as_str).collect::<Vec<_>>().join(" or ")
 }
 
-/// The volumes of a broker, which may be bound to some nodes.
+/// Returns a broker's PersistentVolumes, whose node affinity may restrict where it can run.
 async fn volumes(
     context: &Context,
     cluster: &KafkaCluster,

@@ -1,4 +1,4 @@
-//! The client of the API server, and in which namespaces it looks.
+//! The Kubernetes API client, request timeouts and the namespaces to watch.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -19,28 +19,30 @@ use tower::util::MapRequestLayer;
 use crate::error::Error;
 use crate::metrics::Metrics;
 
-/// Field manager of everything that the operator writes.
+/// Field manager of all the operator's writes.
 pub const MANAGER: &str = "milena-operator";
-/// The label that names a node's zone.
+/// Node label that holds the zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Page size of Node lists. A Node is often 50 KiB of JSON.
 pub const NODES_PER_PAGE: u32 = 50;
-/// The field of a status that `requests` alone writes: a copy from before its last write would have a request carried out again.
+/// The status field that only the `requests` module may write. Writing a stale copy would make a request run
+/// again.
 pub const CARRIED_OUT: &str = "carriedOut";
 
-/// The name of this program, to the API server.
+/// User-Agent header sent to the API server.
 const AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
-/// How long a connection to the API server may take.
+/// Timeout for connecting to the API server.
 const CONNECT: Duration = Duration::from_secs(5);
-/// How long nothing may come of a request: longer than a watch.
+/// Read timeout of a request. It must be longer than one watch.
 const SILENCE: Duration = Duration::from_secs(40);
-/// How long a write, or the reading of one object, may take.
+/// Timeout for a write, or for reading one object.
 static PATIENCE: Patience = Patience::new(Duration::from_secs(10));
 
-/// The answer of the API server, if it comes in time.
+/// Awaits a request to the API server with a timeout.
 ///
 /// # Errors
-/// What it says, or that it does not answer: it is not known then whether a write was done.
+/// The API server's error, or [`Error::Silent`] after the timeout. After a timeout, a write may or may not
+/// have been applied.
 pub async fn within<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Error> {
     Ok(PATIENCE.wait_for(request).await.ok_or(Error::Silent)??)
 }
@@ -48,7 +50,7 @@ pub async fn within<T>(request: impl Future<Output = Result<T, kube::Error>>) ->
 /// Lists objects in pages of `parameters.limit`, and keeps only what `keep` returns for each.
 ///
 /// # Errors
-/// As [`within`].
+/// Same as [`within`].
 pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
     api: &Api<K>,
     mut parameters: ListParams,
@@ -65,11 +67,11 @@ pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
     }
 }
 
-/// A client for where this process runs (in a pod: its service account; else the kubeconfig), which counts every
-/// write that is sent.
+/// Creates a client that counts every write in the metrics. It uses the ServiceAccount in a pod, and the
+/// kubeconfig elsewhere.
 ///
 /// # Errors
-/// When there is no configuration, or TLS cannot be set up from it.
+/// Fails if there is no configuration, or if its TLS settings are invalid.
 pub fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
     let mut access = Access::find()?;
     access.connect = CONNECT;
@@ -83,7 +85,7 @@ pub fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
     Ok(milena_kubeclient::builder(&access, AGENT)?.with_layer(&count).build())
 }
 
-/// The resource that a path of the API speaks of, with its subresource: `statefulsets`, `kafkatopics/status`.
+/// Returns the resource and subresource of an API path, such as `statefulsets` or `kafkatopics/status`.
 fn resource_of(path: &str) -> String {
     // /api/v1 or /apis/GROUP/VERSION, then namespaces/NAMESPACE, then RESOURCE[/NAME[/SUBRESOURCE]].
     let mut parts = path.split('/').filter(|part| !part.is_empty());
@@ -103,14 +105,14 @@ fn resource_of(path: &str) -> String {
 /// The namespaces in which objects are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Every namespace, by one watch a kind.
+    /// All namespaces, with one watch per kind.
     All,
-    /// These, by one watch a kind and namespace.
+    /// The listed namespaces, with one watch per kind and namespace.
     Only(Vec<String>),
 }
 
 impl Scope {
-    /// One handle a watch, for a kind that has a type here.
+    /// Returns one `Api` per watch for a statically typed kind.
     pub fn apis<K>(&self, client: &Client) -> Vec<Api<K>>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -121,7 +123,7 @@ impl Scope {
         }
     }
 
-    /// One handle a watch, for a kind that is known at run time alone.
+    /// Returns one `Api` per watch for a kind that is only known at run time.
     pub fn dynamic(&self, client: &Client, kind: &ApiResource) -> Vec<Api<Guarded<DynamicObject>>> {
         match self {
             Self::All => vec![Api::all_with(client.clone(), kind)],
@@ -132,13 +134,13 @@ impl Scope {
     }
 }
 
-/// The brokers' ServiceAccount; their Role and RoleBinding have its name.
+/// Returns the name of the brokers' ServiceAccount, Role and RoleBinding.
 pub fn account_name(cluster: &str) -> String {
     format!("{cluster}-broker")
 }
 
-/// A reference that makes the KafkaCluster the owner. It does not block the owner's deletion: that would take the
-/// right to change its finalizers.
+/// Returns an owner reference to a KafkaCluster. It does not set `blockOwnerDeletion`, which would require
+/// permission to update the owner's finalizers.
 pub fn owner(name: &str, uid: &str) -> OwnerReference {
     OwnerReference {
         api_version: KafkaCluster::api_version(&()).into_owned(),
@@ -150,10 +152,10 @@ pub fn owner(name: &str, uid: &str) -> OwnerReference {
     }
 }
 
-/// A merge patch of the subresource `status` that also takes away what is no longer there.
+/// Returns a merge patch that sets the status to `new` and removes top-level fields that only `old` has.
 ///
 /// # Errors
-/// When a status cannot be written as JSON.
+/// Fails if a status cannot be serialized.
 pub fn status_patch<S: Serialize>(old: Option<&S>, new: &S) -> Result<Value, serde_json::Error> {
     let mut fields = serde_json::to_value(new)?;
     let old = old.map(serde_json::to_value).transpose()?;

@@ -1,4 +1,4 @@
-//! The command line; each option also by environment, which is how the chart sets it.
+//! Command-line options. The Helm chart sets them through their environment variables.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,89 +6,94 @@ use clap::{Parser, ValueEnum};
 
 use crate::api::Scope;
 
-/// Looks after KafkaClusters and KafkaTopics.
+/// The Kubernetes operator for Milena: reconciles KafkaClusters, KafkaTopics and related resources.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "milena-operator", version, about)]
 pub struct Args {
-    /// Image of the brokers, where a KafkaCluster names none of its own.
+    /// Default broker image, used if a KafkaCluster does not set spec.image.
     #[arg(long, env = "MILENA_BROKER_IMAGE", default_value = concat!("milena.dev/broker:", env!("CARGO_PKG_VERSION")))]
     pub broker_image: String,
 
-    /// When the kubelet pulls that image: Always, IfNotPresent or Never.
+    /// Pull policy of the broker image: Always, IfNotPresent or Never.
     #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_POLICY", default_value = "IfNotPresent")]
     pub broker_image_pull_policy: PullPolicy,
 
-    /// Secrets with which that image is pulled, in the namespace of each KafkaCluster, separated by commas.
+    /// Comma-separated image pull Secrets for the broker image. They must exist in the namespace of each
+    /// KafkaCluster.
     #[arg(long, env = "MILENA_BROKER_IMAGE_PULL_SECRETS", value_delimiter = ',')]
     pub broker_image_pull_secrets: Vec<String>,
 
-    /// What the brokers log, as --log says it.
+    /// Log level of the brokers, in the same syntax as --log.
     #[arg(long, env = "MILENA_BROKER_LOG", default_value = "info")]
     pub broker_log: String,
 
-    /// One line of text or of JSON for each event of a broker.
+    /// Log format of the brokers.
     #[arg(long, env = "MILENA_BROKER_LOG_FORMAT", default_value = "text")]
     pub broker_log_format: LogFormat,
 
-    /// Namespaces to watch, separated by commas. Empty: all of them.
+    /// Comma-separated namespaces to watch. If empty, all namespaces are watched.
     #[arg(long, env = "MILENA_WATCH_NAMESPACES", value_delimiter = ',', default_value = "")]
     pub watch_namespaces: Vec<String>,
 
-    /// Name of the Lease by which one of several replicas is chosen.
+    /// Name of the Lease used for leader election among the operator's replicas.
     #[arg(long, env = "MILENA_LEASE_NAME", default_value = "milena")]
     pub lease_name: String,
 
-    /// Namespace of that Lease.
+    /// Namespace of the leader election Lease.
     #[arg(long, env = "MILENA_LEASE_NAMESPACE", default_value = "default")]
     pub lease_namespace: String,
 
-    /// What this replica calls itself in the Lease: the name of its pod.
+    /// Holder identity of this replica in the leader election Lease, normally its pod name.
     #[arg(long, env = "MILENA_IDENTITY", default_value = "milena-operator")]
     pub identity: String,
 
-    /// What to log: error, warn, info, debug or trace, also by module (`info,milena_operator::cluster=debug`).
+    /// Log level: error, warn, info, debug or trace. Can be set per module, as in
+    /// `info,milena_operator::cluster=debug`.
     #[arg(long, env = "MILENA_LOG", default_value = "info")]
     pub log: String,
 
-    /// One line of text or of JSON for each event.
+    /// Log format of the operator.
     #[arg(long, env = "MILENA_LOG_FORMAT", default_value = "text")]
     pub log_format: LogFormat,
 
-    /// Where /livez, /readyz and /metrics are served. `[::]:8080` stands for every address, of IPv4 and of IPv6 where there is any.
+    /// Address to serve /livez, /readyz and /metrics on. `[::]:8080` listens on all IPv4 addresses and, if
+    /// available, all IPv6 addresses.
     #[arg(long, env = "MILENA_HTTP_LISTEN", default_value = "127.0.0.1:8080")]
     pub http_listen: SocketAddr,
 
-    /// Where Kubernetes' external metrics are served to the API server, with TLS. Without it they are not.
+    /// Address to serve the Kubernetes external metrics API on, with TLS. If unset, the API is disabled.
     #[arg(long, env = "MILENA_EXTERNAL_METRICS_LISTEN")]
     pub external_metrics_listen: Option<SocketAddr>,
 
-    /// The address at which other replicas reach that port.
+    /// IP address at which other replicas reach this replica's external metrics port.
     #[arg(long, env = "MILENA_POD_IP", default_value = "127.0.0.1")]
     pub pod_ip: IpAddr,
 
-    /// The Helm release, in the namespace of the Lease, that takes over definitions which another release left behind.
+    /// Helm release that adopts the CRDs left behind by another release. It must be in the namespace of the
+    /// Lease.
     #[arg(long, env = "MILENA_ADOPT_DEFINITIONS", value_name = "RELEASE")]
     pub adopt_definitions: Option<String>,
 
-    /// Only checks that Milena's kinds are served and that an operator with this Lease works, as `helm test` does.
+    /// Check that Milena's CRDs are installed and that an operator is renewing the Lease, then exit. Used by
+    /// `helm test`.
     #[arg(long)]
     pub check: bool,
 }
 
-/// When the kubelet pulls an image.
+/// Image pull policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum PullPolicy {
-    /// At each start.
+    /// Pull the image on every container start.
     Always,
-    /// When the node does not have it.
+    /// Pull the image if the node does not have it.
     IfNotPresent,
-    /// The node must have it.
+    /// Never pull; the image must already be on the node.
     Never,
 }
 
 impl PullPolicy {
-    /// The name that Kubernetes gives it.
+    /// Returns the value of `imagePullPolicy`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -99,17 +104,17 @@ impl PullPolicy {
     }
 }
 
-/// Form of a log line.
+/// Format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For collectors of logs.
+    /// One JSON object per line, for log collectors.
     Json,
 }
 
 impl LogFormat {
-    /// The name that the command line has for it.
+    /// Returns the value as it is written on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -120,21 +125,21 @@ impl LogFormat {
 }
 
 impl Args {
-    /// The namespaces to watch.
+    /// Returns the namespaces to watch.
     #[must_use]
     pub fn scope(&self) -> Scope {
         let named = names(&self.watch_namespaces);
         if named.is_empty() { Scope::All } else { Scope::Only(named) }
     }
 
-    /// The Secrets with which the brokers' image is pulled.
+    /// Returns the image pull Secrets for the broker image.
     #[must_use]
     pub fn pull_secrets(&self) -> Vec<String> {
         names(&self.broker_image_pull_secrets)
     }
 }
 
-/// A list as people type it: with spaces, or empty.
+/// Trims each entry and drops empty entries.
 fn names(given: &[String]) -> Vec<String> {
     given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }

@@ -1,8 +1,11 @@
-//! What outlives the definitions: copies of the objects that users made, in Secrets, from which they are made again once the
-//! definitions are back; and everything that brokers run with, which goes with those Secrets, and not with the KafkaCluster alone.
+//! Lets a cluster survive the deletion of Milena's CRDs.
 //!
-//! The partitions' states are not kept: brokers remember them, and a KafkaTopic that comes back with its id gets them back
-//! (rule 13).
+//! The operator keeps copies of the custom resources in *backup Secrets*, and re-creates the resources from
+//! them once the CRDs are installed again. The first backup Secret is also a second owner of the brokers'
+//! objects, so that they are not garbage collected together with the KafkaCluster.
+//!
+//! Partition states are not backed up. Brokers remember them, and a KafkaTopic that is re-created with its
+//! topic id recovers them (rule 13).
 
 mod cleanup;
 mod owners;
@@ -22,16 +25,17 @@ use crate::state::Handle;
 
 pub use restore::lead_once_all_is_back;
 
-/// What comes together is written together.
+/// Minimum interval between two writes, so that changes are batched.
 const MIN_COPY_INTERVAL: Duration = Duration::from_secs(1);
-/// A KafkaCluster that tools delete and make anew at once is the same to its brokers.
+/// Grace period after a KafkaCluster is deleted. If a tool re-creates it within this time, its brokers keep
+/// running.
 const MADE_ANEW: Duration = Duration::from_secs(5);
-/// Wait after something failed.
+/// Delay after a failure.
 const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Wait where the operator may not do it.
+/// Delay after the API server rejected a request.
 const REFUSED_COPY_DELAY: Duration = Duration::from_secs(60);
 
-/// Keeps the copies of one cluster's objects for as long as the operator runs.
+/// Keeps the backup Secrets of one cluster up to date until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     loop {
         if !context.working().await {
@@ -53,13 +57,18 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
             Ok(()) => {}
             Err(Error::Refused(reason)) => {
                 let (namespace, name) = &handle.name;
-                tracing::warn!(namespace, name, reason, "the cluster would not outlive its definition");
+                tracing::warn!(
+                    namespace,
+                    name,
+                    reason,
+                    "cannot maintain the backup Secrets; the cluster would not survive deletion of the CRDs"
+                );
                 sleep(REFUSED_COPY_DELAY).await;
                 continue;
             }
             Err(error) => {
                 if !error.is_harmless() {
-                    tracing::debug!(%error, "copies of objects could not be written; trying again");
+                    tracing::debug!(%error, "failed to write the backup Secrets; retrying");
                 }
                 sleep(COPY_RETRY_DELAY).await;
                 continue;

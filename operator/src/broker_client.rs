@@ -1,7 +1,11 @@
-//! What the operator asks brokers: how far their logs go, for recovery elections (rule 8); which topics lie on their disks,
-//! before topics are made (rule 12); which states they remember, after etcd was restored (rule 13); how full their disks are
-//! and how much traffic they have, for the balance by load; how far their mirrors are (rule 15); and, when a broker has died,
-//! whether the others run with the logs that their Leases name (rule 7).
+//! Sends requests to brokers. The operator asks for:
+//!
+//! - log end offsets, for recovery elections (rule 8)
+//! - the topics on their disks, before it creates topics (rule 12)
+//! - the partition states that they remember, after an etcd restore (rule 13)
+//! - disk usage and traffic, for load balancing
+//! - the progress of mirrors (rule 15)
+//! - after a broker has died, whether the others run with the log generation in their Leases (rule 7)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,35 +29,36 @@ use crate::identity::Identity;
 use crate::liveness::{ProbeOutcome, probe};
 use crate::state::{Handle, State};
 
-/// Wait before a broker is asked again.
+/// Minimum delay between two rounds of requests to the same broker.
 const QUESTION_RETRY_DELAY: Duration = Duration::from_millis(300);
-/// How long an answer may take.
+/// Timeout of one request.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// No election waits longer for a broker to say that it runs. Without that, a leader takes the dead out itself, a moment later.
+/// Maximum time that an election waits for a broker to confirm that it is running. Without the confirmation,
+/// the new leader removes the dead broker from the ISR itself, slightly later.
 const SHORT_PATIENCE: Duration = Duration::from_millis(50);
 
-/// A report on mirrors is waited for so long: clients may wait for a round meanwhile.
+/// Timeout of a mirror report. It is short because clients may be blocked during a cutover or failback.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the registry may take: a broker passes a write on, and the first one makes a topic.
+/// Timeout of a schema registry request. A broker may forward a write, and the first write creates a topic.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Brokers that are being asked, each by one task.
+/// Sends requests to brokers, with at most one background task per broker.
 #[derive(Clone)]
 pub struct Questions {
     identity: Identity,
     under_way: Arc<Mutex<BTreeSet<i32>>>,
 }
 
-/// What the controller wants to know of one broker.
+/// The information that the controller needs from one broker.
 #[derive(Clone, Debug, Default)]
 struct Wanted {
-    /// How far its logs go: partitions, and the leader epochs that it is to refuse.
+    /// Partitions whose log end is needed, with the leader epochs that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
-    /// Which topics lie in its log directories that it does not serve.
+    /// Whether to list the topics in its log directories that it does not serve.
     disk_topics: bool,
-    /// Which states it remembers.
+    /// Partitions whose last known state is needed.
     known_states: Vec<(PartitionKey, PartitionRequest)>,
-    /// How full its disks are, and how much traffic it has.
+    /// Whether to ask for disk usage and traffic.
     usage: bool,
 }
 
@@ -75,12 +80,12 @@ fn wanted(state: &State) -> BTreeMap<i32, Wanted> {
 }
 
 impl Questions {
-    /// None yet, of an operator that proves by that who it is.
+    /// Creates a client that authenticates with `identity`.
     pub fn new(identity: Identity) -> Self {
         Self { identity, under_way: Arc::default() }
     }
 
-    /// Asks each broker what the controller wants to know, unless it is being asked already.
+    /// Starts the requests that the controller needs, for each broker that has none in flight.
     pub fn ask(&self, handle: &Arc<Handle>) {
         let (processes, wanted) = {
             let state = handle.state();
@@ -96,7 +101,7 @@ impl Questions {
             let (questions, handle) = (self.clone(), Arc::clone(handle));
             tokio::spawn(async move {
                 broker.ask_all(&handle, wanted).await;
-                // What it did not know yet is asked again.
+                // Anything that the broker could not answer yet is requested again after this delay.
                 sleep(QUESTION_RETRY_DELAY).await;
                 questions.under_way().remove(&id);
                 handle.wake_partitions.notify_one();
@@ -108,8 +113,9 @@ impl Questions {
         self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the brokers that are believed alive whether they run, where one has died since `before`. The answer is the
-    /// generation of the logs of each that does: a Lease may be a second old, and its broker another process by now.
+    /// If a broker has died since `before`, asks the live brokers to confirm that they are running. Returns
+    /// the log generation of each broker that responds. A Lease is not enough: it may be a second old, and
+    /// the broker may have restarted since.
     pub async fn confirm_live_brokers(
         &self,
         processes: BTreeMap<i32, Process>,
@@ -127,7 +133,7 @@ impl Questions {
         answers.into_iter().flatten().collect()
     }
 
-    /// What each of these brokers says of its mirrors, if it answers.
+    /// Returns the mirror reports of the brokers that respond.
     pub async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
         let brokers: Vec<Broker> =
             processes.iter().filter_map(|(id, process)| self.broker(*id, process)).collect();
@@ -138,7 +144,7 @@ impl Questions {
             .collect()
     }
 
-    /// What a broker's schema registry says to a request, if it answers.
+    /// Sends a request to a broker's schema registry. Returns None if there is no valid response.
     pub async fn ask_registry(
         &self,
         id: i32,
@@ -149,7 +155,7 @@ impl Questions {
         let frame =
             timeout(REGISTRY_TIMEOUT, broker.exchange(&question, schemas::MAX_RESPONSE)).await.ok()?;
         let frame =
-            frame.inspect_err(|error| tracing::debug!(broker = id, %error, "the registry does not answer"));
+            frame.inspect_err(|error| tracing::debug!(broker = id, %error, "schema registry request failed"));
         schemas::Response::decode(&frame.ok()?).ok()
     }
 
@@ -159,17 +165,18 @@ impl Questions {
     }
 }
 
-/// A broker that is asked.
+/// The target of a request.
 struct Broker {
     id: i32,
     address: SocketAddr,
     identity: Identity,
-    /// By which key it is known; none: it runs the first release, and answers whoever asks.
+    /// The broker's internal port and public key. None for brokers of the first release, which do not
+    /// authenticate requests.
     endpoint: Option<Endpoint>,
 }
 
 impl Broker {
-    /// Asks all that is wanted of it, and hands in what it answers.
+    /// Sends all wanted requests and passes the responses to the controller.
     async fn ask_all(&self, handle: &Handle, wanted: Wanted) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let question = log_ends::Request { partitions: some.iter().copied().collect() };
@@ -182,7 +189,8 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Before the states: what lies on disks may be all that is missing when the last state is known.
+            // Request these before the states: once the last state is known, the topics on disk may be the
+            // only missing input.
             let answer = self.disk_topics().await;
             self.hand_in(handle, answer, |state, answer| {
                 let disk_topics::Response { epoch, generation, topics, .. } = answer;
@@ -213,7 +221,8 @@ impl Broker {
         }
     }
 
-    /// All topics that lie in its log directories and are not served; none where it cannot say yet.
+    /// Returns all topics in the broker's log directories that it does not serve, or None if it cannot list
+    /// them yet.
     async fn disk_topics(&self) -> Option<disk_topics::Response> {
         let (mut question, mut all) = (disk_topics::Request::default(), BTreeMap::new());
         loop {
@@ -228,9 +237,9 @@ impl Broker {
         }
     }
 
-    /// The generation of its logs, if it answers at once.
+    /// Returns the broker's log generation if it responds immediately.
     async fn confirm(&self) -> Option<(i32, Generation)> {
-        // A question about no partition: the answer names the broker and its logs.
+        // The request lists no partitions. The response still has the broker id and log generation.
         let question = known_states::Request::default().encode();
         let frame = timeout(SHORT_PATIENCE, self.exchange(&question, MAX_FRAME)).await.ok()?.ok()?;
         let answer = known_states::Response::decode(&frame).ok().filter(|answer| answer.broker == self.id)?;
@@ -245,7 +254,7 @@ impl Broker {
         Some((self.id, answer.mirrors))
     }
 
-    /// The answer to one question, if this broker gives one.
+    /// Sends one request. Returns None if it fails or if a different broker responds.
     async fn ask<T>(
         &self,
         question: &[u8],
@@ -256,26 +265,26 @@ impl Broker {
         let frame = match timeout(QUESTION_TIMEOUT, self.exchange(question, MAX_FRAME)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error)) => {
-                tracing::debug!(broker, %error, "a broker does not answer what it is asked");
+                tracing::debug!(broker, %error, "request to a broker failed");
                 return None;
             }
             Err(_) => {
-                tracing::debug!(broker, "a broker does not answer in time what it is asked");
+                tracing::debug!(broker, "request to a broker timed out");
                 return None;
             }
         };
-        let answer =
-            decode(&frame).inspect_err(|error| tracing::debug!(broker, %error, "an unreadable answer"));
+        let answer = decode(&frame)
+            .inspect_err(|error| tracing::debug!(broker, %error, "cannot decode a broker's response"));
         let answer = answer.ok()?;
         let answered = answers(&answer);
         if answered != broker {
-            tracing::warn!(broker, answered, "another broker has its address");
+            tracing::warn!(broker, answered, "a different broker responded at this broker's address");
             return None;
         }
         Some(answer)
     }
 
-    /// Sends a question's frame; the frame of the answer, of at most `limit` bytes.
+    /// Sends a request frame and returns the response frame, which may have at most `limit` bytes.
     async fn exchange(&self, question: &[u8], limit: usize) -> io::Result<Vec<u8>> {
         let ProbeOutcome::Listens(mut stream) = probe(self.address).await else {
             return Err(io::ErrorKind::NotConnected.into());

@@ -1,4 +1,5 @@
-//! One record of each broker, from its Lease and its pod as the watches bring them. Pure; time comes in.
+//! Tracks each broker of a cluster from watch events on its Lease and its pod. Does no I/O; callers pass in
+//! the time.
 
 mod lease;
 
@@ -26,108 +27,109 @@ use lease::{Facts, Said, read};
 
 /// Name of the broker container in its pod.
 pub const CONTAINER: &str = "broker";
-/// A Lease lasts for so long at least, whatever it says: another hand may have written that.
+/// Minimum Lease duration, in case another writer has set a shorter duration.
 const SHORTEST: Duration = Duration::from_secs(3);
 
 /// The brokers of one cluster.
 #[derive(Debug, Default)]
 pub struct Brokers {
-    /// By their Leases, and by what is known for certain of their processes: which of them live.
+    /// Decides which brokers are alive, from their Leases and from confirmed process exits.
     leases: Leases,
     records: BTreeMap<i32, Record>,
-    /// The zones of nodes. None: a node without a zone, or that the operator may not read.
+    /// Zone of each node. None if the node has no zone or the operator may not read it.
     zones: BTreeMap<String, Option<String>>,
-    /// By what brokers and the operator are known.
+    /// The registered keys and addresses of the brokers and the operator.
     members: Members,
-    /// Leases are not asked for that any more.
+    /// Whether membership is established, so that keys and addresses in Leases are no longer trusted.
     are_members_known: bool,
-    /// How often the KafkaCluster has ceased to say so: an operator of version 0.1.0 drops that with each status.
+    /// Number of times the `Members` condition disappeared. An operator of version 0.1.0 removes it with
+    /// every status write.
     pub members_unsaid: u32,
-    /// Those that are connected.
+    /// Brokers with an open, authenticated connection.
     connected: Connected,
 }
 
-/// What is known of one broker.
+/// The state of one broker.
 #[derive(Debug, Default)]
 struct Record {
-    /// What it says in its Lease.
+    /// Its parsed Lease.
     said: Option<Said>,
-    /// When it last renewed its Lease, and what it said there.
+    /// The time and content of its last Lease renewal.
     renewed: Option<(Instant, Broker)>,
-    /// The node that its pod is on.
+    /// The node of its pod.
     node: Option<String>,
-    /// The address of its pod.
+    /// The IP address of its pod.
     address: Option<IpAddr>,
-    /// Its pod, where Services lead there and should not, or the other way round.
+    /// Its pod, if the pod's `reachable` label is wrong.
     mislabelled: Option<Mislabelled>,
 }
 
-/// A broker process to hold a connection to.
+/// A running broker process and how to connect to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its broker epoch.
+    /// Broker epoch.
     pub epoch: i64,
-    /// Where it listens, without the port.
+    /// IP address of its pod.
     pub pod_ip: Option<String>,
-    /// At which port, and by which key it is known; none: it runs the first release.
+    /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
-    /// It passes the operator's requests to its schema registry.
+    /// Whether it forwards the operator's requests to its schema registry.
     pub answers_schemas: bool,
 }
 
 impl Process {
-    /// Where the operator reaches it: a broker of the first release at the port of clients.
+    /// Returns the address for the operator's requests. Brokers of the first release use the client port.
     pub fn address(&self) -> Option<SocketAddr> {
         let port = self.internal.map_or(names::KAFKA_PORT, |endpoint| endpoint.port);
         Some(SocketAddr::new(self.pod_ip.as_deref()?.parse().ok()?, port))
     }
 }
 
-/// A broker that is believed dead and whose Lease does not say so yet.
+/// A broker that is considered dead but whose Lease is not yet marked accordingly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unmarked {
     /// Broker id.
     pub broker: i32,
-    /// Its broker epoch.
+    /// Broker epoch.
     pub epoch: i64,
-    /// The resourceVersion of the Lease by which it was judged.
+    /// The resourceVersion of the Lease that the decision was based on.
     pub version: String,
 }
 
-/// A broker whose Lease names another key than the one by which it is known, or that is not known at all.
+/// A broker that is not registered, or whose Lease has a different key than its registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unproven {
     /// Broker id.
     pub broker: i32,
     /// The broker epoch in its Lease.
     pub epoch: i32,
-    /// The address of its pod.
+    /// The IP address of its pod.
     pub address: IpAddr,
-    /// The port that its Lease names; none: it says that it runs the first release.
+    /// The internal port in its Lease. None if the broker claims to run the first release.
     pub port: Option<u16>,
 }
 
-/// What is to be written.
+/// Pending changes to the membership object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
-    /// This operator's key.
+    /// Whether this operator's key must be written.
     pub operator: bool,
-    /// Brokers that have to prove who they are.
+    /// Brokers whose keys must be verified.
     pub unproven: Vec<Unproven>,
-    /// Brokers that are known and are no more.
+    /// Registered brokers that no longer exist.
     pub departed: Vec<i32>,
 }
 
-/// A broker whose Lease does not name this operator's key.
+/// A broker whose Lease does not have this operator's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Untold {
     /// Broker id.
     pub broker: i32,
-    /// Its broker epoch.
+    /// Broker epoch.
     pub epoch: i32,
 }
 
-/// A broker whose Lease has another zone than its node.
+/// A broker whose Lease has a different zone than its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unzoned {
     /// Broker id.
@@ -136,19 +138,19 @@ pub struct Unzoned {
     pub zone: String,
 }
 
-/// A pod with the label that is to go, or one without it that stays.
+/// A terminating pod that still has the `reachable` label, or a running pod that lacks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mislabelled {
     /// Name of the pod.
     pub name: String,
-    /// Its uid.
+    /// UID of the pod.
     pub uid: String,
     /// Whether the pod is not terminating.
     pub stays: bool,
 }
 
 impl Mislabelled {
-    /// The pod, if its label is to be changed.
+    /// Returns None if the pod's label is correct.
     pub fn of(pod: &Pod) -> Option<Self> {
         let stays = pod.metadata.deletion_timestamp.is_none();
         let is_right = stays == pod.labels().contains_key(names::REACHABLE);
@@ -156,18 +158,18 @@ impl Mislabelled {
     }
 }
 
-/// Brokers that have proven who they are over a connection that is still held: whatever their Leases say, they run. A clone is the
-/// same thing.
+/// The brokers that have an open, authenticated connection. They are running, regardless of their Leases.
+/// Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Connected(Arc<Mutex<BTreeMap<i32, u32>>>);
 
 impl Connected {
-    /// Whether that broker is among them.
+    /// Returns whether the broker is connected.
     pub fn has(&self, broker: i32) -> bool {
         self.counts().contains_key(&broker)
     }
 
-    /// It is, until the answer is dropped.
+    /// Counts the broker as connected until the returned guard is dropped.
     pub fn hold(&self, broker: i32) -> Held {
         let mut counts = self.counts();
         let count = counts.entry(broker).or_default();
@@ -180,13 +182,13 @@ impl Connected {
     }
 }
 
-/// A connection to a broker that has proven who it is.
+/// Guard for one authenticated connection to a broker.
 pub struct Held(Connected, i32);
 
 impl Drop for Held {
     fn drop(&mut self) {
         let mut counts = self.0.counts();
-        // The connection to its successor may have begun already.
+        // A connection to the broker's next incarnation may already be open.
         if let Some(count) = counts.get_mut(&self.1) {
             *count = count.saturating_sub(1);
         }
@@ -195,7 +197,8 @@ impl Drop for Held {
 }
 
 impl Brokers {
-    /// A Lease as a watch (`live`) or a list shows it. The answer: whether there is anything in it but a renewal.
+    /// Applies a Lease from a watch event (`live`) or a list. Returns whether it contains more than a
+    /// renewal.
     pub fn apply_lease(&mut self, cluster: &str, lease: &Lease, live: bool, now: Instant) -> bool {
         let Some((id, said)) = read(cluster, lease) else { return false };
         let before = self.liveness(id, now);
@@ -207,7 +210,7 @@ impl Brokers {
             record.renewed = Some((now, said.facts.broker.clone()));
         }
         if !is_held {
-            // Given back at a clean stop.
+            // The broker released the Lease during a clean shutdown.
             self.leases.gone(id, epoch);
         }
         let facts = said.facts.clone();
@@ -215,7 +218,7 @@ impl Brokers {
         known.is_none_or(|known| known.facts != facts) || before != self.liveness(id, now)
     }
 
-    /// A Lease as a write has left it. What the watch has shown since stays: a deletion, or the broker's next life.
+    /// Applies the response to a Lease write, unless the watch has since shown a deletion or a newer version.
     pub fn take_lease_answer(&mut self, cluster: &str, lease: &Lease, now: Instant) {
         let id = names::broker_of_lease(cluster, &lease.name_any());
         let known = id.and_then(|id| self.records.get(&id)?.said.as_ref());
@@ -224,15 +227,15 @@ impl Brokers {
         }
     }
 
-    /// A Lease was deleted, or is missing.
+    /// Handles a deleted or missing Lease. Returns whether it was known.
     pub fn remove_lease(&mut self, cluster: &str, name: &str) -> bool {
         let Some(id) = names::broker_of_lease(cluster, name) else { return false };
         self.leases.removed(id);
         self.records.get_mut(&id).and_then(|record| record.said.take()).is_some()
     }
 
-    /// A pod is new or has changed; if its container has terminated, so has the process that it ran. The answer:
-    /// whether that is news.
+    /// Applies a new or changed pod. A terminated broker container means that the process has exited. Returns
+    /// whether anything relevant changed.
     pub fn apply_pod(&mut self, cluster: &str, pod: &Pod, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, &pod.name_any()) else { return false };
         let record = self.records.entry(id).or_default();
@@ -251,7 +254,8 @@ impl Brokers {
         has_ended_since(pod, acquired) && self.apply_end(id, epoch, now) || is_news
     }
 
-    /// A pod was seen to go. Its successor cannot have begun before that.
+    /// Handles a deleted pod. Its replacement cannot have started earlier, so the current incarnation has
+    /// exited.
     pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
@@ -260,7 +264,7 @@ impl Brokers {
         self.apply_end(id, epoch, now)
     }
 
-    /// The process of that epoch is gone for certain. The answer: whether that is news.
+    /// Records that the process with this epoch has definitely exited. Returns whether its liveness changed.
     pub fn apply_end(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
         if let Some(record) = self.records.get_mut(&broker) {
@@ -270,12 +274,12 @@ impl Brokers {
         before != self.liveness(broker, now)
     }
 
-    /// The broker answered a probe.
+    /// Records that the broker responded to a probe.
     pub fn apply_answer(&mut self, broker: i32, now: Instant) {
         self.leases.answered(broker, now);
     }
 
-    /// The processes whose renewals are overdue; they count as asked from now on whether they run.
+    /// Returns the processes whose Lease renewal is overdue, and marks them as being probed.
     pub fn begin_asking(&mut self, now: Instant) -> BTreeMap<i32, Process> {
         let overdue = self.leases.begin_asking(now);
         if overdue.is_empty() {
@@ -284,29 +288,31 @@ impl Brokers {
         self.processes().into_iter().filter(|(id, _)| overdue.contains(id)).collect()
     }
 
-    /// When the next renewal is overdue.
+    /// Returns when the next renewal becomes overdue.
     pub fn next_overdue(&self, now: Instant) -> Option<Instant> {
         self.leases.next_overdue(now)
     }
 
-    /// Whether a Lease has expired before its broker had the time to say that it runs.
+    /// Returns whether a Lease expired before its broker had time to respond to a probe.
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.leases.has_expired_unasked(broker, now)
     }
 
-    /// The process of that epoch has said that it runs. The answer: whether that is news.
+    /// Records that the process with this epoch confirmed that it is running. Returns whether its liveness
+    /// changed.
     pub fn apply_running(&mut self, broker: i32, epoch: i64, now: Instant) -> bool {
         let before = self.liveness(broker, now);
         self.leases.runs(broker, epoch, now);
         before != self.liveness(broker, now)
     }
 
-    /// What is known of Leases is old.
+    /// Records that the watch failed, so the cached Leases may be stale.
     pub fn watch_broken(&mut self, now: Instant) {
         self.leases.watch_broken(now);
     }
 
-    /// Every broker with the verdict on it, as elections take it. There is none yet on one whose expiry is suspicious.
+    /// Returns all brokers with their liveness, as input for elections. Liveness is unknown while the
+    /// expiries are suspicious.
     pub fn judge(&self, now: Instant) -> broker::Brokers {
         let verdict = self.leases.judge(now);
         let liveness = |id: &i32| match &verdict {
@@ -331,8 +337,9 @@ impl Brokers {
         all
     }
 
-    /// Brokers that hold a connection and have just renewed their Leases. If those are given back now, or deleted, another hand did that:
-    /// a broker that stops hangs up before. Such a Lease is put right within a second; until then nothing is decided on it.
+    /// Returns brokers that are connected and renewed their Leases recently. If such a Lease is released or
+    /// deleted, another writer did it, because a broker that stops disconnects first. The broker repairs its
+    /// Lease within a second, and no decision is based on it until then.
     fn contradicted(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
@@ -341,7 +348,7 @@ impl Brokers {
         })
     }
 
-    /// Where connections to brokers are shown.
+    /// Returns the shared set of connected brokers.
     pub fn connected(&self) -> Connected {
         self.connected.clone()
     }
@@ -353,13 +360,14 @@ impl Brokers {
         }
     }
 
-    /// When to judge again if nothing happens.
+    /// Returns when liveness must be evaluated again if no event arrives.
     pub fn next_expiry(&self, now: Instant) -> Option<Instant> {
         let contradicted = self.contradicted(now).map(|(_, until, _)| until);
         self.leases.next_expiry(now).into_iter().chain(contradicted).min()
     }
 
-    /// Brokers whose Leases have expired, or that are gone: to be confirmed before an election rests on it.
+    /// Returns brokers whose Leases have expired or that have exited. This must be confirmed before an
+    /// election relies on it.
     pub fn expired(&self, now: Instant) -> BTreeMap<i32, Process> {
         let expired: Vec<i32> = match self.leases.judge(now) {
             Verdict::Suspicious(brokers) => brokers,
@@ -371,12 +379,12 @@ impl Brokers {
         self.processes().into_iter().filter(|(id, _)| expired.contains(id)).collect()
     }
 
-    /// Whether so many expired together that the API server is the likelier culprit.
+    /// Returns whether so many Leases expired together that an API server problem is the more likely cause.
     pub fn is_suspicious(&self, now: Instant) -> bool {
         matches!(self.leases.judge(now), Verdict::Suspicious(_))
     }
 
-    /// Brokers that are believed dead, and whose Leases do not tell the others.
+    /// Returns brokers that are considered dead but whose Leases are not yet marked.
     pub fn unmarked(&self, now: Instant) -> Vec<Unmarked> {
         let Verdict::Brokers(verdicts) = self.leases.judge(now) else { return Vec::new() };
         let unmarked = |(id, said): (i32, &Said)| {
@@ -391,7 +399,7 @@ impl Brokers {
         self.said().filter_map(unmarked).collect()
     }
 
-    /// Brokers whose Leases do not name that key as the operator's.
+    /// Returns brokers whose Leases do not have `key` as the operator's key.
     pub fn untold(&self, key: PublicKey) -> Vec<Untold> {
         let untold = |(broker, said): (i32, &Said)| {
             let is_untold = said.facts.is_held && said.facts.operator != Some(key);
@@ -400,10 +408,11 @@ impl Brokers {
         self.said().filter_map(untold).collect()
     }
 
-    /// The process of each broker. One that is not known yet is nowhere: a Lease may name a stranger's address, and key.
+    /// Returns the process of each broker. An unregistered broker has no address, because a Lease could
+    /// contain an attacker's address and key.
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process = |id: i32, Facts { epoch, pod_ip, internal, answers_schemas, .. }: &Facts| {
-            // Members that were restored name the pods of the cluster that they were copied from.
+            // A restored membership object lists the pods of the cluster that it was copied from.
             let address = self.records.get(&id).and_then(|record| record.address);
             let is_current =
                 |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
@@ -417,34 +426,34 @@ impl Brokers {
         self.said().map(|(id, said)| (id, process(id, &said.facts))).collect()
     }
 
-    /// The node and the address of each broker's pod.
+    /// Returns the node and IP address of each broker's pod.
     pub fn pod_addresses(&self) -> Vec<(String, IpAddr)> {
         self.records.values().filter_map(|record| record.node.clone().zip(record.address)).collect()
     }
 
-    /// The object that names the members of the cluster; none: it is gone.
+    /// Applies the membership object, or its deletion if `object` is None.
     pub fn apply_members(&mut self, object: Option<&KafkaPartitions>) {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }
 
-    /// Whether the KafkaCluster says that its members are known.
+    /// Records whether the KafkaCluster's status says that membership is established.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
         self.members_unsaid = self.members_unsaid.saturating_add(u32::from(were_known && !are_known));
     }
 
-    /// Whether a broker is known to be there, by that key.
+    /// Returns whether a broker is registered with this address and key.
     pub fn is_known(&self, broker: i32, at: &Registration) -> bool {
         let known = self.members.brokers.get(&broker);
         known.is_some_and(|known| (known.address, known.endpoint) == (at.address, at.endpoint))
     }
 
-    /// Whether an operator and every broker that runs are known.
+    /// Returns whether an operator and all running brokers are registered.
     pub fn has_all_members(&self) -> bool {
         self.members.operator.is_some() && self.unproven().next().is_none()
     }
 
-    /// What is missing among the members, with an operator of that key and these brokers.
+    /// Returns the changes that the membership object needs for this operator key and these brokers.
     pub fn missing(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> Missing {
         let is_gone = |id: &i32| {
             let record = self.records.get(id);
@@ -460,7 +469,7 @@ impl Brokers {
         }
     }
 
-    /// Brokers that run in pods, and whose Leases name other keys than those by which they are known.
+    /// Returns running brokers whose pod address or Lease key differs from their registration.
     fn unproven(&self) -> impl Iterator<Item = Unproven> {
         self.records.iter().filter_map(|(id, record)| {
             let facts = &record.said.as_ref().filter(|said| said.facts.is_held)?.facts;
@@ -475,7 +484,7 @@ impl Brokers {
         })
     }
 
-    /// The version of Milena that all of these brokers run, if it is one.
+    /// Returns the Milena version if all of these brokers run the same version.
     pub fn version(&self, brokers: &BTreeSet<i32>) -> Option<String> {
         let version = |id: i32| self.records.get(&id)?.said.as_ref()?.facts.version.as_deref();
         let mut versions = brokers.iter().copied().map(version);
@@ -483,17 +492,17 @@ impl Brokers {
         versions.all(|version| version == Some(first)).then(|| first.to_owned())
     }
 
-    /// How many bytes replicas that are being added lack in all.
+    /// Returns the total number of bytes that new replicas still have to copy.
     pub fn bytes_to_send(&self) -> i64 {
         self.said().fold(0, |sum, (_, said)| sum.saturating_add(said.to_send))
     }
 
-    /// What brokers say of their bucket.
+    /// Returns the object storage status that each broker reports.
     pub fn object_storage(&self) -> BTreeMap<i32, String> {
         self.said().filter_map(|(id, said)| Some((id, said.facts.object_storage.clone()?))).collect()
     }
 
-    /// Brokers that cannot serve some of their partitions.
+    /// Returns the brokers that cannot serve some of their partitions.
     pub fn troubled(&self) -> BTreeMap<i32, Offline> {
         let offline = self.said().map(|(id, said)| (id, said.facts.broker.offline.clone()));
         offline.filter(|(_, offline)| !offline.is_empty()).collect()
@@ -503,23 +512,23 @@ impl Brokers {
         self.records.iter().filter_map(|(id, record)| Some((*id, record.said.as_ref()?)))
     }
 
-    /// The zone that the broker runs in, where that is known.
+    /// Returns the zone of the broker's node, if known.
     fn zone_of(&self, broker: i32) -> Option<&String> {
         self.zones.get(self.records.get(&broker)?.node.as_ref()?)?.as_ref()
     }
 
-    /// Nodes of brokers whose zones are not known yet.
+    /// Returns the brokers' nodes whose zones have not been read yet.
     pub fn unread_nodes(&self) -> Vec<String> {
         let nodes = self.records.values().filter_map(|record| record.node.as_ref());
         nodes.filter(|node| !self.zones.contains_key(*node)).cloned().collect()
     }
 
-    /// The node is in that zone, or in none that is known.
+    /// Records the zone of a node, or None if it has no known zone.
     pub fn apply_zone(&mut self, node: String, zone: Option<String>) {
         self.zones.insert(node, zone);
     }
 
-    /// Brokers that do not know their racks, and whose Leases have another zone than their nodes.
+    /// Returns brokers that have no rack and whose Leases have a different zone than their nodes.
     pub fn unzoned(&self) -> Vec<Unzoned> {
         let unzoned = |(id, said): (i32, &Said)| {
             let zone = self.zone_of(id).filter(|zone| said.facts.zone.as_ref() != Some(*zone))?;
@@ -528,13 +537,13 @@ impl Brokers {
         self.said().filter_map(unzoned).collect()
     }
 
-    /// Pods to which Services lead and should not, or the other way round.
+    /// Returns the pods whose `reachable` label is wrong.
     pub fn mislabelled(&self) -> Vec<(i32, Mislabelled)> {
         let all = self.records.iter();
         all.filter_map(|(id, record)| Some((*id, record.mislabelled.clone()?))).collect()
     }
 
-    /// That was put right, unless there is another pod by now.
+    /// Records that a pod's label was corrected, unless the pod has been replaced since.
     pub fn apply_label(&mut self, broker: i32, pod: &Mislabelled) {
         if let Some(record) = self.records.get_mut(&broker)
             && record.mislabelled.as_ref() == Some(pod)
@@ -544,17 +553,19 @@ impl Brokers {
     }
 }
 
-/// The address of a pod that runs as the cluster's brokers do: whoever may give it that account may do all that they may.
+/// Returns a pod's address if it uses the brokers' ServiceAccount. Anyone who can create such a pod already
+/// has all of the brokers' permissions.
 fn address_of(cluster: &str, pod: &Pod) -> Option<IpAddr> {
     let account = pod.spec.as_ref()?.service_account_name.as_ref()?;
     (*account == account_name(cluster)).then(|| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok())?
 }
 
-/// Whether a container of the pod has ended after a process in it took its Lease. Both times are of one node's clock. Seconds
-/// are all that the kubelet keeps: a process that ended within the second of its beginning is left to its Lease.
+/// Returns whether the broker container terminated after its process acquired the Lease. Both times come from
+/// the same node's clock. The kubelet only records whole seconds, so a process that exits in the second it
+/// started is left to Lease expiry.
 fn has_ended_since(pod: &Pod, acquired: Option<Timestamp>) -> bool {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    // A sidecar may end while the broker runs.
+    // A sidecar can terminate while the broker keeps running.
     let mut ended = statuses.filter(|status| status.name == CONTAINER).filter_map(|status| {
         let (now, last) = (status.state.as_ref(), status.last_state.as_ref());
         now.and_then(|state| state.terminated.as_ref()).or_else(|| last?.terminated.as_ref())

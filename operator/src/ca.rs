@@ -1,4 +1,5 @@
-//! A cluster's own authority, which signs the certificates of brokers and users: made once, or brought by the user.
+//! The cluster CA, which signs broker and user certificates. The operator generates it unless the user
+//! provides a CA.
 
 use k8s_openapi::api::core::v1::Secret;
 use milena_certificates::Authority;
@@ -9,8 +10,8 @@ use crate::error::Error;
 use crate::ownership::{Claim, Owner};
 use crate::secrets::{Component, Secrets, Wanted, text};
 
-/// The cluster's authority: made if there is none, and renewed in time. The inner error: why what is in its Secret cannot sign, and
-/// what to do.
+/// Returns the cluster CA, after generating or renewing it if necessary. The inner error explains why the CA
+/// in the Secret is unusable and how to fix it.
 pub async fn keep(context: &Context, cluster: &Owner, now: i64) -> Result<Result<Authority, String>, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::authority_secret(&cluster.cluster);
@@ -23,21 +24,21 @@ pub async fn keep(context: &Context, cluster: &Owner, now: i64) -> Result<Result
     };
     match decide(found.as_ref(), cluster, now)? {
         Verdict::Keep(authority) => Ok(Ok(authority)),
-        Verdict::Unusable(why) => Ok(Err(format!("the Secret {name}: {why}"))),
+        Verdict::Unusable(why) => Ok(Err(format!("invalid CA in the Secret {name}: {why}"))),
         Verdict::Make(authority) => {
-            tracing::info!(namespace = cluster.namespace, name, "making an authority for certificates");
+            tracing::info!(namespace = cluster.namespace, name, "generating the cluster CA");
             secrets.put(None, cluster, wanted(&authority)).await?;
             Ok(Ok(authority))
         }
         Verdict::Renew(authority) => {
-            tracing::info!(namespace = cluster.namespace, name, "renewing the authority's certificate");
+            tracing::info!(namespace = cluster.namespace, name, "renewing the cluster CA certificate");
             secrets.put(found.as_ref(), cluster, wanted(&authority)).await?;
             Ok(Ok(authority))
         }
     }
 }
 
-/// What is to be done about an authority.
+/// The action to take for a CA.
 enum Verdict {
     Keep(Authority),
     Make(Authority),
@@ -45,7 +46,7 @@ enum Verdict {
     Unusable(String),
 }
 
-/// Pure, but for random numbers.
+/// Decides what to do with the CA Secret. Has no side effects other than drawing random numbers.
 fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, Error> {
     let Some(found) = found else {
         let made = Authority::generate(&names::authority_secret(&cluster.cluster), now);
@@ -55,11 +56,11 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, 
     if found.metadata.deletion_timestamp.is_some() {
         return Err(Error::Conflict);
     }
-    // The operator's names, else those of cert-manager.
+    // Try the operator's key names first, then cert-manager's.
     let pair = |certificate: &str, key: &str| text(found, certificate).zip(text(found, key));
     let Some((certificates, key)) = pair("ca.crt", "ca.key").or_else(|| pair("tls.crt", "tls.key")) else {
-        let why = "it needs ca.crt and ca.key, the certificate of an authority and its key; or delete it, and the operator makes \
-                   a new authority, whose certificate clients then have to trust";
+        let why = "it must contain ca.crt and ca.key, the CA certificate and its private key. Add them, or delete \
+             the Secret to have the operator generate a new CA, which clients must then trust";
         return Ok(Verdict::Unusable(why.to_owned()));
     };
     let authority = match Authority::read(&certificates, &key) {
@@ -75,7 +76,7 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, 
     }
     if authority.validity().end <= now {
         let day = authority.validity().last_day();
-        return Ok(Verdict::Unusable(format!("the authority ended on {day}: renew it")));
+        return Ok(Verdict::Unusable(format!("the CA certificate expired on {day}: renew it")));
     }
     Ok(Verdict::Keep(authority))
 }
@@ -105,7 +106,7 @@ mod tests {
 
     #[test]
     fn it_is_made_once_and_renewed() {
-        let Ok(Verdict::Make(made)) = decide(None, &cluster("a"), NOW) else { panic!("none is made") };
+        let Ok(Verdict::Make(made)) = decide(None, &cluster("a"), NOW) else { panic!("no CA was generated") };
         let kept = secret(&[("ca.crt", made.certificates()), ("ca.key", made.key())], true);
         let Ok(Verdict::Keep(same)) = decide(Some(&kept), &cluster("a"), NOW + YEAR) else {
             panic!("not kept")
@@ -122,7 +123,7 @@ mod tests {
         left.metadata.owner_references = None;
         assert!(
             matches!(decide(Some(&left), &cluster("b"), NOW + 8 * YEAR), Ok(Verdict::Renew(_))),
-            "the next KafkaCluster of the name renews it"
+            "a re-created KafkaCluster renews it"
         );
     }
 

@@ -1,4 +1,4 @@
-//! The operator's own monotonic clock, by which Leases are judged, and the time of day.
+//! A monotonic clock for Lease expiry, and wall-clock time.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// The machine's clock is believed while it differs by no more from the API server's.
+/// Maximum difference from the API server's clock at which the local clock is still trusted.
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(15);
 
-/// What the API server's clock said last, and when that was heard.
+/// The last timestamp from the API server, and when it was received.
 static API_SERVER_TIME: Mutex<Option<(Timestamp, Instant)>> = Mutex::new(None);
 
-/// Takes the API server's time from an object that this process has just changed.
+/// Records the API server's time from an object that this process has just written.
 pub fn note_api_server_time(written: &ObjectMeta) {
     let stamps = written.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
     if let Some(time) = stamps.max() {
@@ -20,7 +20,8 @@ pub fn note_api_server_time(written: &ObjectMeta) {
     }
 }
 
-/// The time of day by which deleted topics expire: a node's clock that is days ahead would end their day at once.
+/// Returns the wall-clock time, checked against the API server's. Soft-deleted topics expire by this time,
+/// and a node clock that is days ahead would otherwise expire them immediately.
 pub fn checked_now() -> Timestamp {
     let heard = *API_SERVER_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     check_time(Timestamp::now(), heard.and_then(|(time, at)| time.checked_add(at.elapsed()).ok()))
@@ -30,26 +31,26 @@ fn check_time(own: Timestamp, of_api_server: Option<Timestamp>) -> Timestamp {
     of_api_server.filter(|other| own.duration_since(*other).abs() > CLOCK_TOLERANCE).unwrap_or(own)
 }
 
-/// Seconds since 1970 by the machine's clock: for certificates, which live by it.
+/// Returns the Unix time in seconds by the local clock, for certificate validity.
 pub fn unix_time() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Counts from when it was made; a clone counts from the same moment.
+/// A monotonic clock that counts from its creation. Clones share the same origin.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    /// Begins at zero.
+    /// Creates a clock at zero.
     #[must_use]
     pub fn start() -> Self {
         Self { start: Instant::now() }
     }
 
-    /// The time that has gone by.
+    /// Returns the time since the clock was created.
     #[must_use]
     pub fn now(&self) -> Duration {
         self.start.elapsed()

@@ -1,4 +1,5 @@
-//! The objects that a KafkaCluster is made of: observe, validate, build, apply, status.
+//! Reconciles the Kubernetes objects of a KafkaCluster in five steps: observe, validate, build, apply, and
+//! update the status.
 
 mod apply;
 mod build;
@@ -54,32 +55,32 @@ pub use node_ranges::{tell_node_ranges, watch_nodes};
 pub use pools::pod_options;
 pub use stateful_sets::{Sets, list_pods};
 
-/// Shortest time between two rounds: what changes meanwhile is one round.
+/// Minimum interval between reconciles, so that changes are batched.
 const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
-/// Wait after a round that failed, doubled up to the longest.
+/// Exponential back-off after a failed reconcile.
 const FAILED_RECONCILE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(30))
     .without_max_times();
-/// Wait before a cluster is looked at again that something unwatched stands in the way of.
+/// Polling interval while a cluster waits for something that is not watched.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// Pods that are missing or not ready for so long are asked why.
+/// Time after which the operator diagnoses missing or unready pods.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(5);
-/// The API group by which OpenShift is known, which gives each namespace its own range of user ids.
+/// The API group that identifies OpenShift, which assigns each namespace its own range of user ids.
 pub const OPENSHIFT: &str = "security.openshift.io";
 
-/// What a round sees: step one.
+/// A snapshot of the cached state for one reconcile.
 struct Observed {
     cluster: Arc<KafkaCluster>,
     owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
     sets: Sets,
     summary: Summary,
-    /// Names of its Secrets.
+    /// Names of the cluster's Secrets.
     secrets: BTreeSet<String>,
 }
 
-/// What this process remembers from round to round.
+/// State that is kept between reconciles.
 #[derive(Default)]
 struct Memory {
     applied: HashMap<OwnedName, diff::Applied>,
@@ -88,15 +89,15 @@ struct Memory {
     listeners: listeners::Memory,
     upgrade: upgrade::Memory,
     volumes: volumes::Memory,
-    /// Whether the platform gives each pod its user.
+    /// Whether the platform assigns user ids to pods.
     assigns_users: Option<bool>,
-    /// Since when some pod is missing or not ready.
+    /// Since when at least one pod has been missing or unready.
     unready_since: Option<Instant>,
-    /// When to look again if nothing happens.
+    /// Delay until the next reconcile if no event arrives.
     next_look: Option<Duration>,
 }
 
-/// Looks after one cluster's objects for as long as the operator runs.
+/// Reconciles one cluster's objects until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context) {
     let mut memory = Memory::default();
     let mut waits = FAILED_RECONCILE_WAITS.build();
@@ -120,14 +121,15 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
                 Ok(settled) => {
                     waits = FAILED_RECONCILE_WAITS.build();
                     if !settled {
-                        // What stands in the way is nothing that is watched: a volume's class, an object of others.
+                        // The cluster waits for something that is not watched, such as a StorageClass or a
+                        // foreign object.
                         memory.next_look = Some(LOOK_AGAIN);
                     }
                 }
                 Err(error) => {
                     log(&handle, &error);
                     tokio::time::sleep(waits.next().unwrap_or_default()).await;
-                    // Conflicts go away by themselves; all else is tried again.
+                    // Retry all errors, including conflicts, unless the namespace is being deleted.
                     if !matches!(error, Error::Terminating) {
                         continue;
                     }
@@ -151,13 +153,14 @@ pub async fn run(handle: Arc<Handle>, context: Context) {
 fn log(handle: &Handle, error: &Error) {
     let (namespace, name) = &handle.name;
     if error.is_harmless() {
-        tracing::debug!(namespace, name, %error, "a reconcile of a KafkaCluster ended early");
+        tracing::debug!(namespace, name, %error, "KafkaCluster reconcile ended early");
     } else {
-        tracing::warn!(namespace, name, %error, "a reconcile of a KafkaCluster failed; trying again");
+        tracing::warn!(namespace, name, %error, "KafkaCluster reconcile failed; retrying");
     }
 }
 
-/// Step one: the state as the watches have it. `None`: there is no such cluster, or it is not ours to touch.
+/// Step 1: takes a snapshot of the cached state. Returns None if the cluster does not exist or must not be
+/// reconciled now.
 fn observe(handle: &Handle) -> Option<Observed> {
     let state = handle.state();
     let cluster = state.cluster.clone()?;
@@ -174,12 +177,12 @@ fn observe(handle: &Handle) -> Option<Observed> {
     })
 }
 
-/// Whether the cluster is to be left alone.
+/// Returns whether the cluster is paused.
 pub fn is_paused(cluster: &KafkaCluster) -> bool {
     cluster.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
 }
 
-/// The steps two to five. Answers whether only a change of what is watched can change the outcome.
+/// Runs steps 2 to 5. Returns true if only a watch event can change the result, so that no polling is needed.
 async fn round(
     handle: &Handle,
     context: &Context,
@@ -187,7 +190,7 @@ async fn round(
     memory: &mut Memory,
 ) -> Result<bool, Error> {
     if !is_paused(&observed.cluster) {
-        // Before the pods, whose brokers tell it to clients.
+        // Write the id before creating pods, because brokers report it to clients.
         if cluster_identity::write_cluster_id(handle, context, &observed.cluster).await? {
             return Ok(true);
         }
@@ -207,7 +210,7 @@ async fn round(
     outcome
 }
 
-/// The steps two to four, then the next step with brokers that restart or begin anew.
+/// Runs steps 2 to 4, then advances rolling restarts and broker replacements.
 async fn reconcile(
     handle: &Handle,
     context: &Context,
@@ -215,7 +218,7 @@ async fn reconcile(
     memory: &mut Memory,
     findings: &mut Findings,
 ) -> Result<bool, Error> {
-    let why = "the cluster is not as it should be: see the condition Ready";
+    let why = "the cluster could not be reconciled: see the Ready condition";
     findings.replacement = Replacement::before(&observed.cluster, why);
     let in_use = &observed.summary.brokers_in_use;
     let mut cluster = match validate::validate(&observed.cluster, &context.defaults, &observed.sets, in_use) {
@@ -251,17 +254,17 @@ async fn reconcile(
     }
     let lost = explain_unready_pods(context, observed, &cluster, memory, findings).await?;
     findings.replacement = match findings.roll.takes_broker {
-        true => Replacement::before(&observed.cluster, "another broker restarts"),
+        true => Replacement::before(&observed.cluster, "another broker is restarting"),
         false => replace::step(handle, context, &cluster, &lost).await.inspect_err(|failure| {
             findings.replacement = Replacement::before(&observed.cluster, &failure.to_string());
         })?,
     };
-    // Neither claims, nodes and Events nor all that is decided on partitions is watched here.
+    // Poll while waiting, because this task does not watch PVCs, nodes, Events or every partition change.
     let waits = findings.replacement.goes_on() || findings.roll.told.is_some() || volumes.goes_on;
     Ok(!waits && memory.unready_since.is_none())
 }
 
-/// Gives the cluster the image and the templates that its pods are to have now. Answers whether an upgrade rests halfway.
+/// Chooses the image and pod templates for the brokers. Returns whether an upgrade is suspended partway.
 async fn decide_on_pods(
     context: &Context,
     observed: &Observed,
@@ -283,7 +286,8 @@ async fn decide_on_pods(
     Ok(upgrade.rests)
 }
 
-/// Resizes volumes, then builds and applies every object. Answers whether an upgrade rests halfway, and how volumes stand.
+/// Resizes volumes, then builds and applies all objects. Returns whether an upgrade is suspended, and the
+/// volume status.
 async fn apply_all(
     handle: &Handle,
     context: &Context,
@@ -299,7 +303,7 @@ async fn apply_all(
     let served = findings.listeners.as_ref();
     memory.next_look =
         served.map(|served| served.next_look(cluster)).into_iter().chain(memory.next_look).min();
-    // Before the pods that ask for it.
+    // Publish the listeners before creating the pods that need them.
     let published = listeners::publish(context, observed, cluster, served, &mut memory.listeners).await;
     let desired = build::build(cluster, roll::evictable(observed, rests), served)?;
     let is_blind = served.is_some_and(|served| served.without_rights);
@@ -309,7 +313,7 @@ async fn apply_all(
     Ok((rests, volumes))
 }
 
-/// Finds out why pods are missing or not ready, once that has lasted. Answers with the brokers whose nodes are gone.
+/// Diagnoses pods that have been missing or unready for a while. Returns the brokers whose nodes are lost.
 async fn explain_unready_pods(
     context: &Context,
     observed: &Observed,

@@ -1,5 +1,6 @@
-//! What clients know a cluster by: its id, its authority and their credentials. All three last as long as the volumes do, so a
-//! KafkaCluster that is made anew over them, or restored, is the same one to its clients.
+//! Manages what identifies a cluster to its clients: the cluster id, the CA and the credentials. All three
+//! live as long as the volumes, so a KafkaCluster that is re-created or restored on the same volumes looks
+//! the same to clients.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, ListParams, Patch, PatchParams};
@@ -16,8 +17,8 @@ use crate::ownership::{Owner, adopt, is_given_by_operator, release};
 use crate::secrets::{Component, Known, Secrets};
 use crate::state::Handle;
 
-/// Writes the cluster's id into the KafkaCluster, where brokers read it and a backup takes it along. Answers whether it did: the
-/// watch then brings the object as it is now.
+/// Writes the cluster id into an annotation of the KafkaCluster, where brokers read it and backups include
+/// it. Returns true after a write; the watch then delivers the updated object.
 pub async fn write_cluster_id(
     handle: &Handle,
     context: &Context,
@@ -29,7 +30,8 @@ pub async fn write_cluster_id(
     };
     if let Some(text) = cluster.annotations().get(names::CLUSTER_ID) {
         let note = format!(
-            "The annotation {} takes a UUID, or 22 characters as Kafka writes one, not \"{text}\": the id stays {id}",
+            "The annotation {} must be a UUID or a 22-character Kafka cluster id, not \"{text}\"; keeping \
+             the id {id}",
             names::CLUSTER_ID
         );
         context
@@ -49,13 +51,13 @@ pub async fn write_cluster_id(
     .await
     {
         Ok(_) => Ok(true),
-        // A policy that refuses the annotation stops no cluster.
+        // An admission policy that rejects the annotation must not block the cluster.
         Err(Error::Refused(reason)) => {
             tracing::warn!(
                 namespace = handle.name.0,
                 name = handle.name.1,
                 reason,
-                "the cluster's id is not kept"
+                "cannot store the cluster id in the KafkaCluster"
             );
             Ok(false)
         }
@@ -63,7 +65,8 @@ pub async fn write_cluster_id(
     }
 }
 
-/// Has the authority and the credentials go with the KafkaCluster where the volumes do, and with nothing elsewhere.
+/// Makes the KafkaCluster own the CA and credentials Secrets if `deleteWithCluster` is set, and removes their
+/// owners otherwise.
 pub async fn set_owners_of_secrets(
     handle: &Handle,
     context: &Context,
@@ -85,7 +88,7 @@ pub async fn set_owners_of_secrets(
             _ => Ok(()),
         };
         match done {
-            // The right to Secrets is obtained later in the round.
+            // Access to Secrets is obtained later in the reconcile.
             Ok(()) | Err(Error::NotFound | Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }
@@ -93,8 +96,8 @@ pub async fn set_owners_of_secrets(
     Ok(())
 }
 
-/// The KafkaCluster is gone. Where its `volumes_go`, so does everything that clients log in with; else it stays, whatever owners an
-/// earlier operator has left on it.
+/// Cleans up after a deleted KafkaCluster. If `volumes_go`, deletes the CA, credentials and user Secrets.
+/// Otherwise keeps the CA and credentials, and removes any owners that an earlier operator set on them.
 pub async fn settle_secrets(handle: &Handle, context: &Context, volumes_go: bool) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
@@ -104,7 +107,7 @@ pub async fn settle_secrets(handle: &Handle, context: &Context, volumes_go: bool
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);
         let is_users = Known::of(&secret.metadata).component == Component::User.name();
-        // A person's copy has the labels, and none of the operator's owners.
+        // A user's copy of a Secret has the labels, but none of the operator's owner references.
         let is_owned = secret.owner_references().iter().any(is_given_by_operator);
         if volumes_go && is_owned && (is_lasting || is_users) {
             Secrets::new(context, namespace).delete(&name, secret.uid()).await?;

@@ -1,5 +1,6 @@
-//! KafkaConnects and KafkaConnectors. Objects are reconciled concurrently, so a connector whose database hangs delays no other.
-//! The reconciler of a KafkaConnect applies the workers' objects, and publishes [`Workers`] for the connectors' reconcilers.
+//! Reconciles KafkaConnects and KafkaConnectors. Resources are reconciled concurrently, so a connector whose
+//! database hangs does not delay others. A KafkaConnect's reconciler applies the workers' objects, and
+//! publishes [`Workers`] for the connectors' reconcilers.
 
 mod access;
 mod apply;
@@ -39,8 +40,9 @@ use crate::watch::ObjectName;
 use connector::ConnectorReconciler;
 use workers::ConnectReconciler;
 
-/// Wait between two looks while something is under way, and while nothing is: workers tell of no change by themselves.
+/// Polling interval while a change is in progress. Workers send no notifications.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// Polling interval in the steady state.
 const CALM_INTERVAL: Duration = Duration::from_secs(10);
 /// Delays while an object is not ready. They grow slowly, because workers commonly take a minute to start.
 const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
@@ -49,7 +51,7 @@ const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(5))
     .without_max_times();
 
-/// Why something is not as its spec says: reason and message of the condition `Ready`.
+/// The reason and message of a false `Ready` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Trouble {
     reason: &'static str,
@@ -62,24 +64,25 @@ impl Trouble {
     }
 }
 
-/// What the connectors of one KafkaConnect work with.
+/// The state of one KafkaConnect that its connectors need.
 #[derive(Default)]
 struct Workers {
-    /// The REST interfaces of those that serve, by pod.
+    /// REST API addresses of the ready workers, by pod name.
     ready: BTreeMap<String, SocketAddr>,
-    /// The keys of Secrets that settings name; none where workers have a provider of that name of their own.
+    /// Values of the referenced Secret keys. None if the workers have their own config provider named
+    /// `secrets`.
     secrets: Option<references::Values>,
-    /// Records that groups of consumers are behind.
+    /// Lag in records, by consumer group.
     lags: BTreeMap<String, i64>,
 }
 
-/// What the reconcilers of both kinds share.
+/// State shared by the reconcilers of both kinds.
 struct Shared {
     clusters: Arc<Clusters>,
     claimed: Namespaces,
     connects: Arc<Cache<KafkaConnect>>,
     connectors: Arc<Cache<KafkaConnector>>,
-    /// By KafkaConnect.
+    /// Workers by KafkaConnect.
     workers: Mutex<BTreeMap<ObjectName, Arc<Workers>>>,
 }
 

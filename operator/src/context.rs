@@ -1,4 +1,4 @@
-//! What every part of the operator works with.
+//! The context that all of the operator's tasks share.
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -19,78 +19,82 @@ use crate::metrics::Metrics;
 use crate::upgrade_slots::UpgradeSlots;
 use crate::watch::{ObjectName, name_of, trim};
 
-/// What the operator was installed with.
+/// Defaults for brokers, from the operator's options.
 #[derive(Clone, Debug)]
 pub struct Defaults {
-    /// Image of the brokers.
+    /// Broker image.
     pub image: String,
-    /// When it is pulled.
+    /// Image pull policy.
     pub pull_policy: PullPolicy,
-    /// Secrets with which it is pulled.
+    /// Image pull Secrets.
     pub pull_secrets: Vec<String>,
-    /// What brokers log.
+    /// Log level.
     pub log: String,
-    /// Form of their log lines: `text` or `json`.
+    /// Log format: `text` or `json`.
     pub log_format: &'static str,
 }
 
-/// Shared by all tasks; a clone is the same thing.
+/// Handles that all tasks share. Clones share the same state.
 #[derive(Clone)]
 pub struct Context {
-    /// The API server.
+    /// The Kubernetes API client.
     pub client: Client,
-    /// Where to look.
+    /// The watched namespaces.
     pub scope: Scope,
-    /// What brokers are made of where a KafkaCluster leaves it open.
+    /// Defaults for fields that a KafkaCluster leaves unset.
     pub defaults: Defaults,
-    /// Which clusters take a new image just now.
+    /// The clusters that are currently upgrading.
     pub upgrade_slots: UpgradeSlots,
-    /// What is counted.
+    /// The operator's metrics.
     pub metrics: Metrics,
-    /// Namespace and name of the operator's Lease: what tells this installation from others.
+    /// Namespace and name of the leader election Lease, which also identify this installation.
     pub lease: ObjectName,
-    /// Whether this replica holds the Lease; for the tasks of a cluster, also that no other operator has its namespace.
+    /// Whether this replica is the leader. For a cluster's tasks, it also requires that this installation has
+    /// claimed the namespace.
     pub leader: watch::Receiver<bool>,
-    /// Whether every watch has brought its first list.
+    /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,
-    /// The same of users and their Secrets, which an operator with the rights of an earlier version may not read.
+    /// Whether the initial list of KafkaUsers is complete. An operator with the RBAC roles of an earlier
+    /// version may not read them.
     pub users_synced: watch::Receiver<bool>,
-    /// The same of KafkaMirrors, whose definition may be missing.
+    /// Whether the initial list of KafkaMirrors is complete. Their CRD may be missing.
     pub mirrors_synced: watch::Receiver<bool>,
     /// Writes Events.
     pub recorder: Recorder,
-    /// By what brokers know this operator.
+    /// The key with which this operator authenticates to brokers.
     pub identity: Identity,
 }
 
 impl Context {
-    /// To be asked before each write: a replica that lost the Lease stops at once.
+    /// Checks that this replica is the leader. Call it before every write, so that a replica stops as soon as
+    /// it loses the Lease.
     ///
     /// # Errors
-    /// When this replica does not hold the Lease.
+    /// [`Error::NotLeader`] if this replica is not the leader.
     pub fn may_write(&self) -> Result<(), Error> {
         if *self.leader.borrow() { Ok(()) } else { Err(Error::NotLeader) }
     }
 
-    /// Waits until this replica works: it holds the Lease and its caches are filled. `false` when the operator ends.
+    /// Waits until this replica is the leader and its caches are synced. Returns false if the operator shuts
+    /// down.
     pub async fn working(&self) -> bool {
         let (mut leader, mut synced) = (self.leader.clone(), self.synced.clone());
         leader.wait_for(|holds| *holds).await.is_ok() && synced.wait_for(|filled| *filled).await.is_ok()
     }
 
-    /// Waits until users and their Secrets are known. `false` when the operator ends.
+    /// Waits until the KafkaUser cache is synced. Returns false if the operator shuts down.
     pub async fn knows_users(&self) -> bool {
         self.users_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
-    /// Waits until KafkaMirrors are known. `false` when the operator ends.
+    /// Waits until the KafkaMirror cache is synced. Returns false if the operator shuts down.
     pub async fn knows_mirrors(&self) -> bool {
         self.mirrors_synced.clone().wait_for(|filled| *filled).await.is_ok()
     }
 
-    /// Waits until this replica does not hold the Lease.
+    /// Waits until this replica is not the leader.
     pub async fn deposed(&self) {
-        // Where there is no sender any more, the process ends.
+        // If the sender is gone, the process is exiting.
         let _ = self.leader.clone().wait_for(|holds| !holds).await;
     }
 
@@ -117,8 +121,8 @@ impl Context {
         Ok(Some(trim(within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?)))
     }
 
-    /// Tells people something about an object. What cannot be told is logged: an Event is a courtesy.
-    /// A replica that has just lost the Lease tells it, too: no other knows what this one has done.
+    /// Publishes an Event on a best-effort basis; failures are only logged. It does not require leadership,
+    /// because no other replica knows what this replica has done.
     pub async fn tell(
         &self,
         about: &ObjectReference,
@@ -135,12 +139,12 @@ impl Context {
             secondary: None,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
-            tracing::debug!(%error, reason, "an Event could not be written");
+            tracing::debug!(%error, reason, "failed to publish an Event");
         }
     }
 }
 
-/// The API server takes notes of up to 1,024 bytes.
+/// Truncates a note to the API server's limit of 1,024 bytes.
 fn shorten(mut note: String) -> String {
     const LONGEST: usize = 1024;
     if note.len() >= LONGEST {

@@ -1,5 +1,5 @@
-//! The definitions of Milena's kinds. Where one ends, the API server deletes every object of its kind at once, which is
-//! nobody's wish to delete one.
+//! Detects the deletion of Milena's CRDs. The API server then deletes all resources of that kind, which must
+//! not be mistaken for a user deleting them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,59 +13,60 @@ use tokio::sync::watch::Sender;
 use crate::api::within;
 use crate::error::Error;
 
-/// The kinds, by their plurals, in the order in which objects are made: what others need comes first.
+/// Plural names of the core kinds, in creation order: dependencies come first.
 pub const KINDS: [&str; 4] = ["kafkaclusters", "kafkausers", "kafkatopics", "kafkapartitions"];
 
-/// A kind of which no copies are kept: the operator works without its definition.
+/// Plural name of KafkaMirrors. They are not backed up, and the operator works without their CRD.
 pub const MIRRORS: &str = "kafkamirrors";
 
-/// The one of [`KINDS`] that came last.
+/// The kind in [`KINDS`] that early releases did not have.
 const USERS: &str = "kafkausers";
 
-/// Wait before an API server is asked again that did not answer.
+/// Delay after a failed read.
 const DEFINITION_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// The definition of one kind, as a watch has to know it.
+/// Tracks the CRD of one watched kind.
 #[derive(Clone)]
 pub struct Definition {
     client: Client,
     plural: &'static str,
-    /// Its uid, once the kind has been listed: one that was made anew has another, and none of the former objects.
+    /// The CRD's UID, set after the first list. A re-created CRD has a new UID and none of the old resources.
     uid: Option<String>,
     ended: Sender<bool>,
 }
 
 impl Definition {
-    /// That of a kind; where it ends, `ended` is told.
+    /// Creates a tracker that sets `ended` when the CRD is deleted.
     pub fn new(client: Client, plural: &'static str, ended: Sender<bool>) -> Self {
         Self { client, plural, uid: None, ended }
     }
 
-    /// Notes which one it is that the objects belong to.
+    /// Records the UID of the CRD that the listed resources belong to.
     pub async fn note(&mut self) {
         if self.uid.is_none() {
             self.uid = self.read_uid().await.flatten();
         }
     }
 
-    /// Whether objects that are gone went by somebody's wish: the definition is there, and is not about to go. Asked after they
-    /// went, and answered past every cache.
+    /// Returns whether the same CRD still exists and is not terminating, which means that deletions were
+    /// intentional. Call it after observing the deletions. It bypasses the cache.
     pub async fn stands(&self) -> bool {
         let Some(known) = &self.uid else { return true };
         self.read_uid().await.is_none_or(|uid| uid.as_ref() == Some(known))
     }
 
-    /// Says that it ended.
+    /// Logs and signals that the CRD was deleted.
     pub fn tell_end(&self) {
         tracing::warn!(
             resource = self.plural,
-            "the definition was deleted, and with it every object: brokers go on, and all objects but KafkaMirrors are made \
-             again when it is back"
+            "the CRD was deleted with all its resources; brokers keep running, and all resources except \
+             KafkaMirrors will be re-created when the CRD is reinstalled"
         );
         self.ended.send_replace(true);
     }
 
-    /// The uid of one that stands. `None`: the operator may not know, and takes each deletion for a wish.
+    /// Reads the CRD's UID. Returns None if the operator may not read CRDs; every deletion then counts as
+    /// intentional.
     async fn read_uid(&self) -> Option<Option<String>> {
         loop {
             match uid(&self.client, self.plural).await {
@@ -74,8 +75,8 @@ impl Definition {
                     tracing::warn!(
                         resource = self.plural,
                         reason,
-                        "objects that go with their definition count as deleted: install the operator's roles anew, with the chart \
-                         of its version"
+                        "no permission to read the CRD, so deleting it would count as deleting all its \
+                         resources: reinstall the operator's RBAC roles with the matching chart version"
                     );
                     return None;
                 }
@@ -85,7 +86,7 @@ impl Definition {
     }
 }
 
-/// The uid of a definition that is there, and not about to go.
+/// Returns the UID of a CRD that exists and is not terminating.
 async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
     match within(api.get_metadata(&format!("{plural}.{GROUP}"))).await {
@@ -95,32 +96,33 @@ async fn uid(client: &Client, plural: &str) -> Result<Option<String>, Error> {
     }
 }
 
-/// The uids of definitions, by plural.
+/// The UIDs of CRDs, by plural name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Uids(BTreeMap<String, String>);
 
 impl Uids {
-    /// Those of now.
+    /// Reads the current UIDs.
     ///
     /// # Errors
-    /// [`Error::NotFound`] while one is missing, or about to go; [`Error::Refused`] where the operator may not read them.
+    /// [`Error::NotFound`] while a CRD is missing or terminating, and [`Error::Refused`] if the operator may
+    /// not read CRDs.
     pub async fn read(client: &Client) -> Result<Self, Error> {
         let all = futures::future::try_join_all(KINDS.map(|plural| uid(client, plural))).await?;
         let all = KINDS.into_iter().zip(all);
-        // The first definitions knew no users.
+        // The first release had no KafkaUser CRD.
         if all.clone().any(|(plural, uid)| uid.is_none() && plural != USERS) {
             return Err(Error::NotFound);
         }
         Ok(Self(all.filter_map(|(plural, uid)| Some((plural.to_owned(), uid?))).collect()))
     }
 
-    /// Whether one of these definitions is not back yet: they are installed one after the other.
+    /// Returns whether one of these CRDs is missing from `now`. CRDs are installed one after another.
     pub fn lacks_one_in(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
 
-    /// The kinds whose definitions have ended since, in the order of [`KINDS`].
+    /// Returns the kinds whose CRDs were deleted or re-created by `now`, in the order of [`KINDS`].
     pub fn ended_by(&self, now: &Self) -> impl Iterator<Item = &'static str> {
         KINDS
             .into_iter()

@@ -1,4 +1,5 @@
-//! A delegate, and what it notes of its original. Pure.
+//! Delegates: objects in a cluster's namespace that represent an *original*, which is a KafkaTopic or
+//! KafkaUser in another namespace.
 
 pub mod registry;
 
@@ -27,22 +28,22 @@ pub trait Kind:
     + Sync
     + 'static
 {
-    /// The cluster that the object belongs to, as `spec.cluster` names one.
+    /// Returns the object's cluster, in the format of `spec.cluster`.
     fn cluster(&self) -> &str;
-    /// Kafka's name of the topic or user.
+    /// Returns the name of the topic or user in Kafka.
     fn kafka_name(&self) -> String;
-    /// The conditions of its status.
+    /// Returns the status conditions.
     fn conditions(&self) -> &[Condition];
-    /// Where objects of the kind are kept.
+    /// Returns the cache for this kind.
     fn shelf(shelves: &mut Shelves) -> &mut Shelf<Self>;
 
-    /// The condition `Ready`, where it speaks of the spec as it is now.
+    /// Returns the `Ready` condition if it reflects the current generation.
     fn ready(&self) -> Option<&Condition> {
         let ready = self.conditions().iter().find(|condition| condition.type_ == "Ready");
         ready.filter(|ready| ready.observed_generation == self.meta().generation)
     }
 
-    /// Whether the spec is to be left as it was passed on last: the object is paused, or about to go.
+    /// Returns whether the object is paused or terminating, so that spec changes are not propagated.
     fn is_left_alone(&self) -> bool {
         self.annotations().get(names::PAUSED).is_some_and(|value| value == "true")
             || self.meta().deletion_timestamp.is_some()
@@ -85,81 +86,83 @@ impl Kind for KafkaUser {
     }
 }
 
-/// An object in the cluster's namespace that stands for an original.
+/// An object in the cluster's namespace that represents an original.
 #[derive(Debug)]
 pub struct Delegate<K> {
-    /// The object.
+    /// The delegate object.
     pub object: K,
     /// Namespace and name of the original.
     pub of: ObjectName,
-    /// What it notes of the original.
+    /// The recorded state of the original.
     pub record: Record,
 }
 
-/// The text of the annotation [`namespaces::ORIGINAL`].
+/// The content of the annotation [`namespaces::ORIGINAL`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
     /// Namespace and name of the original.
     pub of: ObjectName,
-    /// Its uid.
+    /// UID of the original.
     pub uid: String,
-    /// The delegate's own uid, for as long as it is to go with the original.
+    /// The delegate's own UID. It is only set while the delegate must be deleted with its original.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delegate_uid: Option<String>,
-    /// What both KafkaTopics said when they last agreed: it tells which of them has changed since.
+    /// The last spec that both KafkaTopics had in common, used as the base of a three-way merge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agreed: Option<KafkaTopicSpec>,
-    /// The user has been given a certificate, which cannot be taken back.
+    /// Whether the user was issued a certificate, which cannot be revoked.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_certificate: bool,
 }
 
 impl Record {
-    /// That of an original whose delegate is still to be made.
+    /// Returns the record for an original that has no delegate yet.
     pub fn of(original: &impl Resource) -> Self {
         Self { of: name_of(original), uid: original.uid().unwrap_or_default(), ..Self::default() }
     }
 
-    /// The text.
+    /// Serializes the record.
     pub fn text(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 }
 
-/// The original that an object says it stands for.
+/// Returns the original that an object's annotation refers to.
 pub fn original_of(object: &impl Resource) -> Option<ObjectName> {
     let (namespace, name) = namespaces::split(object.annotations().get(DELEGATE_OF)?)?;
     Some((namespace.to_owned(), name.to_owned()))
 }
 
 impl<K: Kind> Delegate<K> {
-    /// None where the object stands for no other.
+    /// Returns None if the object is not a delegate.
     pub fn read(object: &K) -> Option<Arc<Self>> {
         let of = original_of(object)?;
         let text = object.annotations().get(namespaces::ORIGINAL);
         let mut record: Record = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         if record.of != of {
-            // It was handed over, and has not seen its new original yet.
+            // The delegate was reassigned and has not seen its new original yet.
             record = Record { has_certificate: record.has_certificate, ..Record::default() };
         }
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
 
-    /// Whether this very object has seen its original. Then an original that is missing was deleted, whether or not an operator
-    /// saw that. A delegate that a backup or the copies brought back has another uid, and its original may still be on its way.
+    /// Returns whether this exact object has seen its original. If so, a missing original was deleted, even
+    /// if no operator saw the deletion. A delegate restored from a backup has a new UID, and its original may
+    /// not be restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }
 
-    /// Its record, once it is no longer to go with the original.
+    /// Returns the record for a delegate that must no longer be deleted with its original.
     pub fn unbound(&self) -> Record {
         Record { delegate_uid: None, ..self.record.clone() }
     }
 }
 
-/// The name of a new delegate: `shop.orders--1a2b3c4d`. It is never the name that a person or a broker would give to an object of
-/// that topic or user, so `kubectl apply` in the cluster's namespace does not land in it.
+/// Returns the name of a new delegate, such as `shop.orders--1a2b3c4d`. No user or broker would choose this
+/// name for the same topic or user, so a `kubectl apply` in the cluster's namespace cannot overwrite the
+/// delegate.
 pub fn delegate_name(cluster: &str, (namespace, name): &ObjectName, kafka_name: &str) -> String {
     names::object_name_in(&format!("{cluster}/{kafka_name}"), &format!("{namespace}.{name}"))
 }

@@ -1,32 +1,32 @@
-//! What can go wrong with the API server, sorted by what is to be done about it.
+//! API server errors, classified by how to handle them.
 
 use kube::core::Status;
 
-/// Why a step did not succeed.
+/// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another replica works, or may: nothing is written.
-    #[error("this replica does not hold the Lease")]
+    /// Another replica is, or may be, the leader. Nothing was written.
+    #[error("this replica is not the leader")]
     NotLeader,
-    /// The namespace is being deleted; there is nothing to do in it.
+    /// The namespace is being deleted, so there is nothing to do in it.
     #[error("the namespace is being deleted")]
     Terminating,
-    /// The object was changed or deleted since it was read; the watch brings what it is now.
-    #[error("the object has changed meanwhile")]
+    /// The object was changed or deleted since it was read. The watch will deliver its current state.
+    #[error("the object was modified concurrently")]
     Conflict,
-    /// The object is gone.
+    /// The object does not exist.
     #[error("the object does not exist")]
     NotFound,
-    /// The API server does not take it, and will not the next time.
+    /// The API server rejected the request as invalid or forbidden. A retry would fail too.
     #[error("{0}")]
     Refused(String),
-    /// The API server does not answer: it is not known whether a write was done.
-    #[error("the API server does not answer")]
+    /// The request timed out. A write may or may not have been applied.
+    #[error("the API server did not respond")]
     Silent,
-    /// The API server is away, or has trouble; worth trying again.
+    /// The API server is down or failing. The request can be retried.
     #[error("{0}")]
     Api(kube::Error),
-    /// An object cannot be written as JSON.
+    /// An object cannot be converted to or from JSON.
     #[error("{0}")]
     Json(#[from] serde_json::Error),
 }
@@ -47,19 +47,20 @@ impl From<kube::Error> for Error {
 }
 
 impl Error {
-    /// Whether nothing is wrong: another writer was quicker, another replica works, or the ground is going away.
+    /// Returns whether the error is routine: a lost race, lost leadership, or a deleted object or namespace.
     #[must_use]
     pub fn is_harmless(&self) -> bool {
         matches!(self, Self::NotLeader | Self::Terminating | Self::Conflict | Self::NotFound)
     }
 }
 
-/// An apply with a field that the kind does not have, or of another type, is answered with 500.
+/// Returns whether an apply had an unknown or mistyped field, which the API server reports as status 500.
 fn has_wrong_form(status: &Status) -> bool {
     status.message.starts_with("failed to create typed patch object")
 }
 
-/// Nothing can be created in a namespace that is being deleted: 403 with a cause of its own.
+/// Returns whether a create failed because the namespace is being deleted, which is a 403 with a specific
+/// cause.
 fn terminating(status: &Status) -> bool {
     let cause = |details: &kube::core::response::StatusDetails| {
         details.causes.iter().any(|cause| cause.reason == "NamespaceTerminating")

@@ -1,6 +1,7 @@
-//! A hash that is the same in every build: it is kept in annotations, and must not change with the compiler.
+//! A hash function that is stable across builds and compiler versions, because its values are stored in
+//! annotations.
 
-/// FNV-1a with 64 bits (draft-eastlake-fnv), of bytes. For telling contents apart, not for secrets.
+/// Returns the 64-bit FNV-1a hash (draft-eastlake-fnv). It is for change detection and is not cryptographic.
 #[must_use]
 pub fn fnv1a(bytes: &[u8]) -> u64 {
     bytes

@@ -1,4 +1,5 @@
-//! The operator and a broker prove to each other who they are: each has a key, and the cluster's members name both.
+//! Mutual authentication between the operator and brokers. Each has a key pair, and the membership object
+//! lists the public keys.
 
 use std::io;
 use std::time::Duration;
@@ -10,10 +11,10 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// How long both ends may take: the broker waits for its Lease where that does not name this operator yet.
+/// Timeout of the handshake. A broker whose Lease does not have this operator's key yet waits for the update.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// By what brokers know this operator. A clone is the same thing.
+/// This operator's key pair and TLS config. Clones share the same key.
 #[derive(Clone)]
 pub struct Identity {
     key: PublicKey,
@@ -21,24 +22,24 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A new one.
+    /// Generates a new identity.
     ///
     /// # Errors
-    /// No key can be made.
+    /// Fails if key generation fails.
     pub fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let key = KeyPair::generate()?;
         Ok(Self { key: key.public(), tls: Tls::new(&key)? })
     }
 
-    /// The key that brokers have to be told.
+    /// Returns the public key to publish to brokers.
     pub fn key(&self) -> PublicKey {
         self.key
     }
 
-    /// Proves over a new connection to a broker who asks, and has it do the same.
+    /// Performs mutual authentication on a new connection to a broker.
     ///
     /// # Errors
-    /// One of them cannot, or not in time.
+    /// Fails if either side cannot authenticate, or after the timeout.
     pub async fn present(
         &self,
         stream: TcpStream,
@@ -50,7 +51,7 @@ impl Identity {
             let mut stream = TlsConnector::from(self.tls.client.clone()).connect(name, stream).await?;
             let shown = stream.get_ref().1.peer_certificates().and_then(proven_key);
             if shown != Some(endpoint.key) {
-                let text = "the broker is known by another key than what answers at its address";
+                let text = "the process at the broker's address does not have the broker's registered key";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
             }
             introduce(&mut stream, Introduction { from: Member::Operator, to: broker, encrypt: true })
@@ -60,10 +61,10 @@ impl Identity {
         timeout(INTRODUCTION_TIMEOUT, shake_hands).await?
     }
 
-    /// The key that whatever listens there proves to have.
+    /// Performs a TLS handshake and returns the peer's public key.
     ///
     /// # Errors
-    /// It proves none, or not in time.
+    /// Fails if the peer proves no key, or after the timeout.
     pub async fn key_behind(&self, stream: TcpStream) -> io::Result<PublicKey> {
         let name = Tls::server_name().map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.tls.client.clone());

@@ -1,4 +1,5 @@
-//! What the chart cannot do by itself: take over definitions that Helm counts as another release's, and test the installation.
+//! Helps the Helm chart: adopts CRDs that belong to another Helm release, and checks the installation for
+//! `helm test`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,16 +16,18 @@ use crate::args::Args;
 use crate::error::Error;
 use crate::metrics::Metrics;
 
-/// Wait after the definitions could not be taken over.
+/// Delay after a failed CRD adoption.
 const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// How long a check waits for a renewal of the Lease, and how often it looks.
+/// How long the check waits for a Lease renewal.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);
+/// Polling interval of the check.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// Gives the definitions to a Helm release, as they are in this version. Helm refuses to install over them; from now on it upgrades them.
+/// Updates the CRDs to this version and assigns them to a Helm release. Helm refuses to install over another
+/// release's CRDs, but upgrades them once they are adopted.
 pub async fn adopt_definitions(client: Client, namespace: String, release: String) {
     while let Err(error) = adopt(&client, &namespace, &release).await {
-        tracing::warn!(%error, "the definitions that another Helm release left behind cannot be taken over; trying again");
+        tracing::warn!(%error, "failed to adopt the CRDs left by another Helm release; retrying");
         sleep(ADOPTION_RETRY_DELAY).await;
     }
 }
@@ -44,18 +47,18 @@ async fn adopt(client: &Client, namespace: &str, release: &str) -> Result<(), Er
         }
         definition.annotations_mut().extend(notes.map(|(key, value)| (key.to_owned(), value.to_owned())));
         definition.labels_mut().insert(names::MANAGED_BY.to_owned(), "Helm".to_owned());
-        // Under Helm's name, so that its next apply meets no field of another manager.
+        // Use Helm's field manager, so that its next apply has no conflicts.
         within(api.patch(&name, &PatchParams::apply("helm").force(), &Patch::Apply(&definition))).await?;
-        tracing::info!(name, release, "a definition that was left behind is taken over");
+        tracing::info!(name, release, "adopted a CRD left by another Helm release");
     }
     Ok(())
 }
 
-/// Says whether the installation works.
+/// Checks the installation and prints the result.
 pub async fn check(args: &Args) -> ExitCode {
     match find_working_replica(args).await {
         Ok(replica) => {
-            println!("Milena's kinds are served, and the operator {replica} works");
+            println!("Milena's CRDs are installed, and the operator replica {replica} is the leader");
             ExitCode::SUCCESS
         }
         Err(why) => {
@@ -76,9 +79,9 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
     for kind in kinds {
         for api in args.scope().dynamic(&client, &kind) {
             within(api.list(&ListParams::default().limit(1))).await.map_err(|error| match error {
-                // That answer is plain text, without a reason.
+                // This response is plain text and has no reason.
                 Error::Api(kube::Error::Api(status)) if status.code == 404 => {
-                    format!("the definition of {} is not installed", kind.kind)
+                    format!("the {} CRD is not installed", kind.kind)
                 }
                 error => format!("the operator cannot list {}: {error}", kind.plural),
             })?;
@@ -89,7 +92,7 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
     let (until, mut first) = (Instant::now() + RENEWAL_TIMEOUT, None);
     while Instant::now() < until {
         let lease = within(leases.get_opt(name)).await;
-        let lease = lease.map_err(|error| format!("the Lease {namespace}/{name} cannot be read: {error}"))?;
+        let lease = lease.map_err(|error| format!("cannot read the Lease {namespace}/{name}: {error}"))?;
         let spec = lease.and_then(|lease| lease.spec).unwrap_or_default();
         let is_renewed = *first.get_or_insert_with(|| spec.renew_time.clone()) != spec.renew_time;
         if let Some(holder) = spec.holder_identity.filter(|_| is_renewed) {
@@ -98,6 +101,7 @@ async fn find_working_replica(args: &Args) -> Result<String, String> {
         sleep(LOOK_AGAIN).await;
     }
     Err(format!(
-        "no operator renews the Lease {namespace}/{name}: see kubectl -n {namespace} logs deployment/{name}"
+        "no operator is renewing the Lease {namespace}/{name}: see kubectl -n {namespace} logs \
+         deployment/{name}"
     ))
 }

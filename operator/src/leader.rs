@@ -1,7 +1,8 @@
-//! One of several replicas works: the one that holds the Lease.
+//! Leader election among the operator's replicas, with a Lease.
 //!
-//! Safety does not rest on it, every write is a compare-and-swap or an apply; it keeps replicas from working against
-//! each other. [`Namespaces`] does the same for operators that were installed side by side.
+//! Safety does not depend on it, because every write is a compare-and-swap or an apply. It only keeps
+//! replicas from interfering with each other. [`Namespaces`] does the same for separate installations of the
+//! operator.
 
 mod claim;
 mod legacy_operator;
@@ -31,12 +32,14 @@ pub use namespaces::Namespaces;
 /// Label on the Lease of an operator that watches all namespaces.
 const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
 
-/// A Lease that was not renewed for so long is free. A broker's lasts a second longer: a node that is lost may have both,
-/// and the next holder, which has watched brokers all along, is to work by then.
+/// Lease duration. A broker's Lease lasts one second longer. A failed node may run both the leader and a
+/// broker, and the new leader, which has been watching the brokers all along, must be active when the
+/// broker's Lease expires.
 const DURATION: Duration = Duration::from_secs(2);
-/// How often it is renewed, or looked at.
+/// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_millis(500);
-/// A replica that has not seen for so long that it holds the Lease stops working, well before another begins.
+/// A leader that cannot confirm its leadership for this long steps down, well before another replica takes
+/// over.
 const DEADLINE: Duration = Duration::from_millis(1500);
 
 /// A candidate for the Lease.
@@ -45,21 +48,21 @@ pub struct Candidate {
     name: String,
     identity: String,
     watches_all: bool,
-    /// Whether this replica holds the Lease, each time that the API server says so.
+    /// Whether this replica holds the Lease, sent after every response from the API server.
     findings: watch::Sender<bool>,
-    /// The Lease as it was last written by this process.
+    /// The Lease as this process last wrote it.
     held: Option<Lease>,
     seen: Option<Seen>,
-    /// The highest resourceVersion of the Lease.
+    /// The highest resourceVersion of the Lease seen so far.
     version: u64,
-    /// A lower one came after it: etcd was restored.
+    /// Whether a lower resourceVersion was seen later, which means that etcd was restored.
     restored: bool,
-    /// What the Lease said of log levels when it was read last.
+    /// The last seen value of the Lease's log level annotation.
     log_levels: Option<String>,
 }
 
 impl Candidate {
-    /// Will run for the operator's Lease, and tell `leader` whether this replica is to work.
+    /// Creates a candidate that reports through `leader` whether this replica is the leader.
     pub fn new(context: &Context, identity: String, leader: watch::Sender<bool>) -> Self {
         let (namespace, name) = context.lease.clone();
         let (findings, found) = watch::channel(false);
@@ -78,8 +81,8 @@ impl Candidate {
         }
     }
 
-    /// Runs for the Lease, and renews it, until `stop`; then gives it back, so that another need not wait. Ends before that
-    /// only where the API server has gone back in time.
+    /// Acquires and renews the Lease until `stop`, then releases it so that another replica need not wait.
+    /// Returns earlier only if etcd was restored.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -93,12 +96,12 @@ impl Candidate {
             }
             tokio::select! {
                 () = self.round() => {}
-                // A write that hangs is not waited for.
+                // Do not wait for a hanging write.
                 () = stopped(&mut stop, PERIOD) => break,
             }
             if self.restored {
                 tracing::error!(
-                    "the API server shows an older version of the operator's Lease than before: etcd was restored from a \
+                    "the resourceVersion of the operator's Lease went backward: etcd was restored from a \
                      backup"
                 );
                 self.findings.send_replace(false);
@@ -108,7 +111,8 @@ impl Candidate {
         self.release().await;
     }
 
-    /// One attempt to hold the Lease, for as long as the API server answers at all.
+    /// Makes one attempt to acquire or renew the Lease, and waits for it as long as the API server responds
+    /// to reads.
     async fn round(&mut self) {
         let reads = self.read_meanwhile();
         let held = tokio::select! {
@@ -120,14 +124,15 @@ impl Candidate {
                 self.findings.send_replace(holds);
             }
             Err(error) => {
-                tracing::warn!(%error, "the operator's Lease could not be renewed");
+                tracing::warn!(%error, "failed to acquire or renew the leader election Lease");
                 self.held = None;
             }
         }
     }
 
-    /// Reads the Lease while an attempt takes long, until that fails. Admission webhooks hold up writes alone, those of other replicas
-    /// as well: the holder works on for as long as it reads its own name.
+    /// Polls the Lease during a slow write, until a read fails. A hanging admission webhook only blocks
+    /// writes, including those of other replicas, so the leader stays active as long as it reads its own
+    /// name.
     fn read_meanwhile(&self) -> impl Future<Output = Error> + use<> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
         let (findings, known) = (self.findings.clone(), self.version);
@@ -147,7 +152,7 @@ impl Candidate {
         }
     }
 
-    /// Whether this replica holds the Lease now.
+    /// Acquires or renews the Lease. Returns whether this replica holds it.
     async fn attempt(&mut self) -> Result<bool, Error> {
         if let Some(held) = self.held.take() {
             match self.replace(held, false).await {
@@ -196,7 +201,7 @@ impl Candidate {
         }
     }
 
-    /// Writes the Lease over the version that was read: the resourceVersion is the test.
+    /// Updates the Lease, with its resourceVersion as a precondition.
     async fn replace(&mut self, lease: Lease, new_holder: bool) -> Result<(), Error> {
         let lease = self.renewed(lease, new_holder);
         let lease = within(self.api.replace(&self.name, &PostParams::default(), &lease)).await?;
@@ -206,8 +211,8 @@ impl Candidate {
         Ok(())
     }
 
-    /// Whether the Lease is of an older version than one that was seen. Versions of one API server rise: what is behind is
-    /// of a restored backup, and watches know nothing of that.
+    /// Returns whether the Lease is older than a version seen before. Versions only increase, so an older
+    /// version means that etcd was restored, which watches do not detect.
     fn is_behind(&mut self, lease: &Lease) -> bool {
         let version = version(lease);
         self.restored |= version.is_some_and(|version| version < self.version);
@@ -224,7 +229,7 @@ impl Candidate {
         lease
     }
 
-    /// Stops working, then gives the Lease back.
+    /// Steps down, then releases the Lease.
     async fn release(mut self) {
         self.findings.send_replace(false);
         let Some(mut lease) = self.held.take() else { return };
@@ -234,19 +239,19 @@ impl Candidate {
         let parameters = PostParams::default();
         let released = self.api.replace(&self.name, &parameters, &lease);
         if let Ok(Err(error)) = timeout(DURATION, released).await {
-            tracing::warn!(%error, "the operator's Lease could not be given back");
+            tracing::warn!(%error, "failed to release the leader election Lease");
         }
     }
 }
 
-/// Ends so long after the operator is asked to stop.
+/// Completes `after` the operator is asked to stop.
 async fn stopped(stop: &mut watch::Receiver<bool>, after: Duration) {
-    // Where the sender is gone, that is the end too.
+    // A dropped sender also means shutdown.
     let _ = stop.wait_for(|stop| *stop).await;
     sleep(after).await;
 }
 
-/// Lets this replica work while it is found, again and again, to hold the Lease.
+/// Keeps `leader` true as long as this replica regularly confirms that it holds the Lease.
 async fn follow_findings(
     mut findings: watch::Receiver<bool>,
     leader: watch::Sender<bool>,
@@ -259,9 +264,9 @@ async fn follow_findings(
         if leader.send_if_modified(|led| std::mem::replace(led, leads) != leads) {
             metrics.leader.set(i64::from(leads));
             let what = if leads {
-                "this replica works: it holds the Lease"
+                "acquired the Lease; this replica is the leader"
             } else {
-                "this replica waits: it does not hold the Lease"
+                "lost the Lease; this replica is on standby"
             };
             tracing::info!(identity, "{what}");
         }
@@ -275,7 +280,7 @@ fn version(lease: &Lease) -> Option<u64> {
     lease.metadata.resource_version.as_deref()?.parse().ok()
 }
 
-/// The Lease as its holder writes it now.
+/// Returns the Lease with `holder` as its holder and a new renew time.
 fn held_by(holder: &str, mut lease: Lease, duration: Duration, is_new: bool) -> Lease {
     let (old, now) = (lease.spec.take().unwrap_or_default(), MicroTime(Timestamp::now()));
     lease.metadata.managed_fields = None;

@@ -1,6 +1,8 @@
-//! Which brokers of a cluster live: one record of each, [`crate::brokers::Brokers`], from its Lease and its pod, and one verdict. Where a
-//! Lease says that too late or not for certain, [`Liveness`] finds out by connections and probes, and tells the others. Who speaks
-//! for a broker is not the Lease's to say, but that of the cluster's [`members`].
+//! Failure detection for brokers.
+//!
+//! [`crate::brokers::Brokers`] derives each broker's liveness from its Lease and its pod. Because a Lease can
+//! be late or inconclusive, [`Liveness`] adds connections and probes, and publishes the result to the other
+//! brokers. A broker's identity comes from the cluster's [`members`], not from its Lease.
 
 mod connections;
 mod dead;
@@ -26,22 +28,22 @@ use connections::Connections;
 use members::Keeping;
 use operator_key::Telling;
 
-/// What the operator does to know which brokers of one cluster live.
+/// The failure detector of one cluster.
 pub struct Liveness {
     handle: Arc<Handle>,
     context: Context,
     clock: Clock,
     connections: Connections,
-    /// Brokers, with their epochs, whose expired Leases were confirmed.
+    /// Brokers, with their epochs, whose Lease expiry was confirmed.
     confirmed: BTreeSet<Gone>,
     telling: Telling,
     keeping: Keeping,
-    /// Asks brokers whose renewals are overdue; ends with this.
+    /// The task that probes brokers with overdue renewals. It is aborted on drop.
     _asking: JoinSet<()>,
 }
 
 impl Liveness {
-    /// Of the cluster's brokers; processes that are gone are told to `gone`.
+    /// Creates a failure detector that reports exited processes to `gone`.
     pub fn new(handle: Arc<Handle>, context: Context, clock: Clock, gone: mpsc::Sender<Gone>) -> Self {
         let connected = handle.state().brokers.connected();
         let connections = Connections::new(context.identity.clone(), connected, gone);
@@ -51,12 +53,12 @@ impl Liveness {
         Self { handle, context, clock, connections, confirmed, telling, keeping, _asking: asking }
     }
 
-    /// Holds a connection to each process that Leases name, and to no other.
+    /// Keeps a connection open to each current broker process, and closes all others.
     pub fn connect(&mut self) {
         self.connections.hold(&self.handle.state().brokers.processes());
     }
 
-    /// Holds none: another replica works, and brokers know that one.
+    /// Closes all connections, because another replica is the leader and brokers only trust its key.
     pub fn disconnect(&mut self) {
         self.connections.hold(&BTreeMap::new());
     }

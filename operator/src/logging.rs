@@ -1,4 +1,4 @@
-//! Logs: one line an event, by `tracing`.
+//! Sets up logging with `tracing`, one line per event.
 
 use std::io::IsTerminal as _;
 
@@ -11,14 +11,14 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::args::LogFormat;
 
-/// Most lines that wait for standard error to take them; a slower reader misses the others.
+/// Maximum number of buffered lines. If stderr is read too slowly, further lines are dropped.
 const LINES: usize = 4096;
 
-/// Begins logging to standard error, at the levels that `directives` names, until the answer is dropped. A thread of its
-/// own waits for its reader, and no election.
+/// Logs to stderr at the levels in `directives` until the returned guard is dropped. A separate thread does
+/// the writing, so that a slow reader never blocks an election.
 ///
 /// # Errors
-/// When the directives do not parse.
+/// Fails if the directives cannot be parsed.
 pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseError> {
     let filter = levels::filter(levels::parse(directives)?);
     let lines = NonBlockingBuilder::default().buffered_lines_limit(LINES).thread_name("milena-log");
@@ -33,13 +33,13 @@ pub fn start(directives: &str, format: LogFormat) -> Result<WorkerGuard, ParseEr
     Ok(until_dropped)
 }
 
-/// Logs as the annotation of the operator's Lease says, on top of `--log`.
+/// Applies the log levels from the annotation of the operator's Lease on top of `--log`.
 pub fn follow_annotation(text: Option<&str>) {
     match text.filter(|text| !text.trim().is_empty()).map(levels::parse).transpose() {
         Ok(wanted) => {
             levels::change(|levels| *levels = wanted.unwrap_or_default());
-            tracing::info!(levels = text, "log levels have changed");
+            tracing::info!(levels = text, "log levels changed");
         }
-        Err(error) => tracing::warn!(text, %error, "the annotation {} changes nothing", names::LOG_LEVELS),
+        Err(error) => tracing::warn!(text, %error, "ignoring the invalid annotation {}", names::LOG_LEVELS),
     }
 }

@@ -1,4 +1,9 @@
-//! The operator: reconciles KafkaCluster and KafkaTopic objects.
+//! The Milena operator. It turns KafkaClusters into pods and Services, places partitions and elects their
+//! leaders, and reconciles topics, users, mirrors, schemas and Kafka Connect.
+//!
+//! Watches fill a per-cluster [`state::State`], which the reconcilers read. Only the replica that holds the
+//! leader election Lease writes, and every write is a compare-and-swap or an apply. A converged cluster
+//! causes no writes other than Lease renewals.
 
 mod anti_affinity;
 mod api;
@@ -52,7 +57,7 @@ use args::Args;
 use context::Context;
 use metrics::Metrics;
 
-/// Two threads are plenty: what takes time is the API server.
+/// Runs on two threads, which is enough because the operator mostly waits for the API server.
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     let args = Args::parse();
@@ -70,7 +75,7 @@ async fn main() -> ExitCode {
         Ok(End::Asked) => ExitCode::SUCCESS,
         Ok(End::Anew) => {
             drop(until_it_ends);
-            eprintln!("milena-operator: it cannot begin anew by itself: {}", begin_anew());
+            eprintln!("milena-operator: failed to restart after a CRD was deleted: {}", begin_anew());
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -80,15 +85,15 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Why the operator ends.
+/// Why the operator exits.
 enum End {
-    /// By SIGTERM or SIGINT.
+    /// It received SIGTERM or SIGINT.
     Asked,
-    /// What it knows is of objects that went with their definition: it is to begin anew.
+    /// A CRD was deleted, so the caches are invalid and the operator must restart.
     Anew,
 }
 
-/// Puts a new operator in the place of this process, which knows nothing yet. Answers only where that fails.
+/// Replaces this process with a fresh operator. Only returns on failure.
 fn begin_anew() -> std::io::Error {
     let program = match std::env::current_exe() {
         Ok(program) => program,
@@ -112,7 +117,7 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
     let address = http::serve(args.http_listen, pages)
         .await
         .map_err(|error| format!("--http-listen {}: {error}", args.http_listen))?;
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), %address, "the operator has started");
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), %address, "operator started");
 
     let reporter = Reporter { controller: MANAGER.to_owned(), instance: Some(args.identity.clone()) };
     let context = Context {
@@ -154,11 +159,11 @@ async fn run(args: Args) -> Result<End, Box<dyn std::error::Error>> {
         _ = interrupt.recv() => {}
         _ = has_ended.wait_for(|ended| *ended) => return Ok(End::Anew),
         _ = &mut candidate => {
-            // What is known here is newer than what there is: nothing of it may be decided on.
-            return Err("etcd was restored from a backup: the operator begins anew".into());
+            // The caches are newer than the restored state, so no decision may be based on them.
+            return Err("etcd was restored from a backup: exiting to restart with empty caches".into());
         }
     }
-    tracing::info!("the operator stops");
+    tracing::info!("operator is shutting down");
     stop.send_replace(true);
     candidate.await?;
     Ok(End::Asked)

@@ -1,4 +1,4 @@
-//! What the operator counts, and the text of /metrics.
+//! The operator's Prometheus metrics.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 /// Labels of a reconcile.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct Reconcile {
-    /// `cluster` or `partitions`.
+    /// Name of the controller, such as `cluster` or `partitions`.
     pub controller: &'static str,
     /// `ok` or `error`.
     pub result: &'static str,
@@ -25,28 +25,29 @@ pub struct Reconcile {
 pub struct Write {
     /// HTTP method.
     pub method: String,
-    /// Resource in the plural, with its subresource: `kafkatopics/status`.
+    /// Plural resource name with its subresource, such as `kafkatopics/status`.
     pub resource: String,
 }
 
-/// Labels of an event of a watch.
+/// Labels of a watch event.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct Watched {
-    /// Resource in the plural.
+    /// Plural resource name.
     pub resource: String,
 }
 
-/// Labels of something that people were told of.
+/// Labels of an Event about topics or partitions.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct Noted {
-    /// What happened, in one word.
+    /// The Event's reason.
     pub reason: &'static str,
 }
 
-/// Labels of what changed the leaders of partitions.
+/// Labels of a leader change.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct Election {
-    /// `LeadersElected`, `LeadersRestarted`, `PartitionsOffline`… `PossibleLoss` and `UncleanElection` may lose records.
+    /// A reason such as `LeadersElected`, `LeadersRestarted` or `PartitionsOffline`. `PossibleLoss` and
+    /// `UncleanElection` may lose records.
     pub reason: &'static str,
 }
 
@@ -55,9 +56,10 @@ pub struct Election {
 pub struct Cluster {
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Its name under the label of earlier releases. Many give that label to their Kubernetes clusters.
+    /// Name of the KafkaCluster, under the label of earlier releases. Many setups use this label for the
+    /// Kubernetes cluster.
     pub cluster: String,
-    /// Its name.
+    /// Name of the KafkaCluster.
     pub kafka_cluster: String,
 }
 
@@ -67,7 +69,7 @@ impl Cluster {
     }
 }
 
-/// How the partitions of each cluster stand, as its status tells.
+/// Per-cluster partition gauges, with the same values as the status.
 #[derive(Clone, Debug, Default)]
 struct Partitions {
     all: Family<Cluster, Gauge>,
@@ -79,12 +81,12 @@ struct Partitions {
     bytes_to_move: Family<Cluster, Gauge>,
 }
 
-/// Counters and gauges. A clone counts into the same numbers.
+/// The operator's metrics. Clones share the same values.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     reconciles: Family<Reconcile, Counter>,
     reconcile_times: Family<[(&'static str, &'static str); 1], TimeHistogram>,
-    /// From the news that calls for an election until the API server has the new leaders.
+    /// Time from detecting the need for an election until the API server has stored the new leaders.
     pub election_time: TimeHistogram,
     writes: Family<Write, Counter>,
     watched: Family<Watched, Counter>,
@@ -93,7 +95,7 @@ pub struct Metrics {
     pub unclean_leader_elections: Counter,
     elections: Family<Election, Counter>,
     partitions: Partitions,
-    /// 1 while this replica is the one that works.
+    /// 1 while this replica is the leader.
     pub leader: Gauge,
 }
 
@@ -111,12 +113,12 @@ impl Metrics {
         self.writes.get_or_create(&labels).inc();
     }
 
-    /// Counts one event of a watch.
+    /// Counts one watch event.
     pub fn saw(&self, resource: &str) {
         self.watched.get_or_create(&Watched { resource: resource.to_owned() }).inc();
     }
 
-    /// Counts something that people were told of: elections, restarts, losses.
+    /// Counts one Event about topics or partitions, such as an election, a restart or data loss.
     pub fn noted(&self, reason: &'static str) {
         self.notes.get_or_create(&Noted { reason }).inc();
     }
@@ -127,7 +129,8 @@ impl Metrics {
         self.elections.get_or_create(&Election { reason }).inc_by(partitions);
     }
 
-    /// Shows how the partitions of a cluster stand; `None` once there is no such cluster any more.
+    /// Sets a cluster's total, offline and under-replicated partition counts. None removes all gauges of the
+    /// cluster.
     pub fn show_partitions(&self, namespace: &str, cluster: &str, counts: Option<[i32; 3]>) {
         let labels = Cluster::named(namespace, cluster);
         let Partitions { all, offline, under_replicated, held, moving, to_move, bytes_to_move } =
@@ -143,13 +146,13 @@ impl Metrics {
         }
     }
 
-    /// Shows how many partitions of a cluster are held since etcd was restored.
+    /// Sets the number of partitions that are on hold after an etcd restore.
     pub fn show_held(&self, namespace: &str, cluster: &str, held: i32) {
         let labels = Cluster::named(namespace, cluster);
         self.partitions.held.get_or_create(&labels).set(i64::from(held));
     }
 
-    /// Shows how many partitions of a cluster move, how many replicas are still to, and how many bytes the former lack.
+    /// Sets the number of moving partitions, queued replicas, and bytes left to copy.
     pub fn show_moves(&self, namespace: &str, cluster: &str, counts: [i64; 3]) {
         let labels = Cluster::named(namespace, cluster);
         let Partitions { moving, to_move, bytes_to_move, .. } = &self.partitions;
@@ -158,23 +161,23 @@ impl Metrics {
         }
     }
 
-    /// The text of /metrics, in the OpenMetrics format.
+    /// Encodes all metrics in the OpenMetrics text format.
     ///
     /// # Errors
-    /// When the text cannot be written.
+    /// Fails if formatting fails.
     pub fn encode(&self) -> Result<String, fmt::Error> {
         let mut registry = Registry::with_prefix("milena_operator");
         registry.register("reconciles", "Reconciles, by controller and result", self.reconciles.clone());
         registry.register(
             "reconcile_duration_seconds",
-            "Time of reconciles, by controller",
+            "Duration of reconciles, by controller",
             self.reconcile_times.clone(),
         );
-        let help = "Time from the news that calls for elections until the new leaders are written";
+        let help = "Time from detecting the need for leader elections until the new leaders are written";
         registry.register("election_duration_seconds", help, self.election_time.clone());
         registry.register("api_writes", "Writes sent to the API server", self.writes.clone());
-        registry.register("watch_events", "Events of watches, by resource", self.watched.clone());
-        registry.register("notes", "What was told of topics and partitions, by reason", self.notes.clone());
+        registry.register("watch_events", "Watch events received, by resource", self.watched.clone());
+        registry.register("notes", "Events about topics and partitions, by reason", self.notes.clone());
         let unclean = self.unclean_leader_elections.clone();
         registry.register(
             "unclean_leader_elections",
@@ -185,18 +188,23 @@ impl Metrics {
         registry.register("leader_elections", "Partitions whose leader changed, by reason", elections);
         let Partitions { all, offline, under_replicated, held, moving, to_move, bytes_to_move } =
             self.partitions.clone();
-        registry.register("partitions", "Partitions of a cluster", all);
-        registry.register("offline_partitions", "Partitions of a cluster without a leader", offline);
-        let help = "Partitions of a cluster of which some replica is not in sync; one that is being added does not count";
+        registry.register("partitions", "Number of partitions in a cluster", all);
+        registry.register("offline_partitions", "Number of partitions without a leader", offline);
+        let help =
+            "Number of partitions with an out-of-sync replica, not counting replicas that are being added";
         registry.register("under_replicated_partitions", help, under_replicated);
-        let help = "Partitions of a cluster that wait for their newest state since etcd was restored";
+        let help = "Number of partitions waiting to recover their latest state after an etcd restore";
         registry.register("restoring_partitions", help, held);
-        registry.register("reassigning_partitions", "Partitions of a cluster that move", moving);
-        let help = "Replicas that are still to leave brokers or to go to new ones, beyond those that move";
+        registry.register("reassigning_partitions", "Number of partitions being reassigned", moving);
+        let help = "Number of replicas queued for reassignment, not counting reassignments in progress";
         registry.register("replicas_to_move", help, to_move);
-        let help = "Bytes that replicas which are being added still lack";
+        let help = "Bytes that new replicas still have to copy";
         registry.register_with_unit("reassigning", help, Unit::Bytes, bytes_to_move);
-        registry.register("leader", "1 while this replica is the one that works", self.leader.clone());
+        registry.register(
+            "leader",
+            "1 if this operator replica is the leader, otherwise 0",
+            self.leader.clone(),
+        );
         registry.register_collector(Box::new(Memory));
         let mut text = String::new();
         text::encode(&mut text, &registry)?;
@@ -204,7 +212,7 @@ impl Metrics {
     }
 }
 
-/// Memory of this process, read when it is asked for.
+/// Collects the memory usage of this process at scrape time.
 #[derive(Debug)]
 struct Memory;
 
@@ -219,7 +227,7 @@ impl Collector for Memory {
     }
 }
 
-/// Resident memory by /proc/self/status, which gives it in kB.
+/// Reads the resident memory from /proc/self/status, which reports it in kB.
 fn resident_bytes() -> Option<i64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

@@ -1,4 +1,5 @@
-//! KafkaMirrors: their Secrets are read, brokers are asked, and what [`Mirrors::step`] decides is written.
+//! Reconciles KafkaMirrors: reads their Secrets, collects reports from brokers, and writes what
+//! [`Mirrors::step`] decides.
 
 mod records;
 mod sources;
@@ -29,15 +30,16 @@ use records::Records;
 use sources::Sources;
 use statuses::Statuses;
 
-/// Wait after something has failed, doubled each time. Short at first: clients may wait for a round.
+/// Exponential back-off after a failure. It starts short, because clients may be blocked during a cutover or
+/// failback.
 const FAILED_MIRRORS_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_secs(2))
     .without_max_times();
-/// Wait for the first plan of partitions, before which no broker is known.
+/// Polling interval until the first partition plan, before which no broker is known.
 const FIRST_PLAN_WAIT: Duration = Duration::from_millis(50);
 
-/// Looks after the mirrors of one cluster for as long as the operator runs.
+/// Reconciles the mirrors of one cluster until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     while context.working().await && context.knows_mirrors().await && !handle.is_closed() {
         let mut task = Task {
@@ -51,7 +53,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
             statuses: Statuses::default(),
             reports: Reports::new(),
         };
-        // What it has learnt is old by the time that this replica works again.
+        // Drop the task's state when leadership is lost, because it would be stale by the next term.
         tokio::select! {
             () = task.run() => return,
             () = context.deposed() => {}
@@ -72,7 +74,7 @@ struct Task<'a> {
 }
 
 impl Task<'_> {
-    /// Ends when nothing is left of the cluster.
+    /// Runs until the cluster is gone.
     async fn run(&mut self) {
         let mut waits = FAILED_MIRRORS_WAITS.build();
         while !self.handle.is_closed() {
@@ -86,7 +88,7 @@ impl Task<'_> {
                 Err(error) => {
                     let (namespace, name) = &self.handle.name;
                     if !error.is_harmless() {
-                        tracing::warn!(namespace, name, %error, "mirrors could not be looked after; trying again");
+                        tracing::warn!(namespace, name, %error, "failed to reconcile KafkaMirrors; retrying");
                     }
                     self.records.read_again();
                     sleep(waits.next().unwrap_or_default()).await;
@@ -95,7 +97,7 @@ impl Task<'_> {
         }
     }
 
-    /// Takes one step, and answers when the next is due if nothing changes.
+    /// Takes one step. Returns the delay until the next step if nothing changes.
     async fn look(&mut self) -> Result<Duration, Error> {
         let (cluster, objects) = {
             let state = self.handle.state();
@@ -117,7 +119,7 @@ impl Task<'_> {
                 self.refuse(&objects, &format!("the operator cannot read or write a Secret: {why}")).await?;
                 Err(Error::Refused(why))
             }
-            // The right to Secrets may be missing where nothing needs it.
+            // Without mirrors, missing access to Secrets is not a problem.
             Err(Error::Refused(_)) => Ok(Duration::MAX),
             done => done,
         }
@@ -134,7 +136,7 @@ impl Task<'_> {
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
-        // A cut that is decided needs no word of a broker.
+        // A cutover that is already decided needs no reports from brokers.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
             self.ask_brokers().await;
         }
@@ -152,7 +154,7 @@ impl Task<'_> {
         Ok(next_look)
     }
 
-    /// Says in each status why nothing of its spec is taken up.
+    /// Reports in each mirror's status why its spec is not applied.
     async fn refuse(&mut self, objects: &[Arc<KafkaMirror>], why: &str) -> Result<(), Error> {
         let refused = |object: &Arc<KafkaMirror>| WantedMirror {
             object: Arc::clone(object),

@@ -1,8 +1,8 @@
-//! KafkaTopics and KafkaUsers in the namespaces of applications, which say `spec.cluster: NAMESPACE/NAME`.
+//! Supports KafkaTopics and KafkaUsers in application namespaces, which set `spec.cluster: NAMESPACE/NAME`.
 //!
-//! Brokers never see such an *original*. The operator keeps a *delegate* for it in the cluster's namespace, an object like any
-//! other there, and shows the delegate's status on the original. Nothing runs and nothing is watched for this until there is an
-//! original or a delegate.
+//! Brokers never see such an *original*. The operator maintains a *delegate* for it, an ordinary object in
+//! the cluster's namespace, and copies the delegate's status to the original. No task or watch runs for this
+//! until an original or delegate exists.
 
 mod acls;
 mod connection;
@@ -48,11 +48,11 @@ use write::{Outcome, Writer};
 pub use plan::Refusal;
 pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
-/// A round looks at every original of a cluster: what comes within this time is looked at together.
+/// Minimum interval between reconciles. Each covers all originals of a cluster, so changes are batched.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
-/// Wait after something failed.
+/// Delay after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How soon it is looked whether a wait for a Secret, or after a refusal, is over.
+/// Interval between checks whether a Secret refresh or a retry of a rejected write is due.
 const IDLE: Duration = Duration::from_secs(5);
 
 /// Starts a task for each cluster that has originals or delegates.
@@ -74,10 +74,11 @@ pub async fn run(clusters: Arc<Clusters>, context: Context) {
     }
 }
 
-/// Why the cluster of that name takes no objects of a namespace, whose labels are read now where they count.
+/// Returns why a cluster rejects objects from `namespace`, or None if it accepts them. Reads the namespace's
+/// labels if the cluster has a selector.
 ///
 /// # Errors
-/// When the API server does not answer.
+/// Fails if the request to the API server fails.
 pub async fn refuse_namespace(
     context: &Context,
     name: &ObjectName,
@@ -104,7 +105,7 @@ pub async fn refuse_namespace(
     }
 }
 
-/// Looks after the originals of one cluster.
+/// Reconciles the originals of one cluster.
 struct Task {
     clusters: Arc<Clusters>,
     context: Context,
@@ -112,7 +113,8 @@ struct Task {
     labels: Arc<LabelWatch>,
     handouts: Handouts,
     writer: Writer,
-    /// Users whose passwords were set with Kafka's tools, and the version of the Secret that said so.
+    /// The version of the credentials Secret, and the users in it whose passwords were set with Kafka's
+    /// tools.
     passwords: Option<(Option<String>, HashSet<String>)>,
 }
 
@@ -138,7 +140,7 @@ impl Task {
         }
     }
 
-    /// Writes what is to be written. `false`: something is to be tried again.
+    /// Reconciles once. Returns false if something must be retried.
     async fn round(&mut self, knows_users: bool) -> bool {
         let handle = self.clusters.find(&self.books.cluster);
         let cluster = handle.as_ref().and_then(|handle| handle.state().cluster.clone());
@@ -149,7 +151,7 @@ impl Task {
         }
         let Some(namespaces) = self.labels.now(policy.has_selector()) else { return true };
         let now = Timestamp::now();
-        // To the second, as the API server keeps times.
+        // Use whole seconds, as the API server does.
         let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
         let claims = |topic: &str| {
             handle.as_ref().map(|it| it.state().controller.claims_of(topic)).unwrap_or_default()
@@ -158,7 +160,8 @@ impl Task {
         let topics = self.books.shelf::<KafkaTopic>();
         self.writer.end_waits();
 
-        // Users first: a topic's name passes to another namespace only once the users of the former have lost their rights.
+        // Handle users first. A topic name may only pass to another namespace after the previous namespace's
+        // users have lost their ACLs.
         let mut outcome = Outcome::Done;
         if knows_users {
             outcome = self.look_after_users(&scene, handle.as_deref(), &topics).await;
@@ -192,7 +195,7 @@ impl Task {
         if scene.policy.cluster.is_some()
             && let Err(error) = self.read_passwords(&secrets).await
         {
-            tracing::warn!(%error, "it is not known which users have passwords; trying again");
+            tracing::warn!(%error, "failed to read the credentials Secret; retrying");
             return Outcome::DelegateBehind;
         }
         let none = HashSet::new();
@@ -208,7 +211,8 @@ impl Task {
         self.writer.carry_out(&shell, &self.handouts, jobs).await
     }
 
-    /// Such users need no KafkaUser, and their names are taken all the same.
+    /// Reads the users whose passwords were set with Kafka's tools. They have no KafkaUser, but their names
+    /// are taken.
     async fn read_passwords(&mut self, versions: &BTreeMap<String, String>) -> Result<(), Error> {
         let (namespace, cluster) = &self.books.cluster;
         let name = names::credentials_secret(cluster);

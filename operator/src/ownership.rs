@@ -1,5 +1,6 @@
-//! Whether an object belongs to a cluster. An owner reference names a uid, and no backup keeps those: what a restore brings back,
-//! or a deleted KafkaCluster leaves behind, is known by its labels, and is adopted.
+//! Decides whether an object belongs to a cluster. Owner references use UIDs, which backups do not preserve.
+//! Objects that were restored, or orphaned by a deleted KafkaCluster, are therefore recognized by their
+//! labels and adopted.
 
 mod managed_fields;
 
@@ -19,32 +20,32 @@ use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 
-/// Kubernetes' label of an EndpointSlice: the program that looks after it.
+/// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// The object with which a Secret goes, and the KafkaCluster that it is for.
+/// The owner of an object, and the KafkaCluster that the object is for.
 #[derive(Clone, Debug)]
 pub struct Owner {
-    /// Namespace of all three.
+    /// The namespace of the object, its owner and the cluster.
     pub namespace: String,
     /// Name of the KafkaCluster.
     pub cluster: String,
-    /// The KafkaCluster or a KafkaUser.
+    /// A reference to the owner, such as the KafkaCluster or a KafkaUser.
     pub reference: OwnerReference,
 }
 
-/// How an object stands to a KafkaCluster, or to one of its KafkaUsers.
+/// The relation of an object to a KafkaCluster or KafkaUser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// It names that one as its owner.
+    /// The object has an owner reference to it.
     Own,
-    /// It was made for one of that name, and has no owner, or one that is gone.
+    /// The object was created for an owner of the same name, and has no owner or a deleted one.
     Orphan,
-    /// It is another program's, or another cluster's.
+    /// The object belongs to another controller or another cluster.
     Foreign,
 }
 
-/// How an object stands to an owner.
+/// Returns the relation of an object to an owner.
 pub fn judge(object: &ObjectMeta, owner: &Owner) -> Claim {
     let owners = || object.owner_references.iter().flatten();
     if owners().any(|one| one.uid == owner.reference.uid) {
@@ -55,7 +56,7 @@ pub fn judge(object: &ObjectMeta, owner: &Owner) -> Claim {
     if is_made_for(object, &owner.cluster) && !has_other_controller { Claim::Orphan } else { Claim::Foreign }
 }
 
-/// Whether the labels of an object say that the operator or a broker made it for that cluster.
+/// Returns whether an object's labels say that the operator or a broker created it for this cluster.
 pub fn is_made_for(object: &ObjectMeta, cluster: &str) -> bool {
     label(object, names::CLUSTER) == Some(cluster)
         && (label(object, names::MANAGED_BY) == Some(MANAGER) || label(object, names::BROKER).is_some())
@@ -63,8 +64,9 @@ pub fn is_made_for(object: &ObjectMeta, cluster: &str) -> bool {
         && label(object, SLICE_MANAGED_BY).is_none_or(|program| program == MANAGER)
 }
 
-/// Whether an object of the kind `plural` has the labels and the name of a part of a cluster that no reconcile may ask for any
-/// more. Labels alone do not tell: a person's copy of a Service has them, too, and must not be pruned.
+/// Returns whether an object has the labels and the name of an optional cluster object, which a reconcile may
+/// no longer ask for. Labels alone are not enough: a user's copy of a Service has them too, and must not be
+/// pruned.
 pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
     let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
         return false;
@@ -85,13 +87,13 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
         }
 }
 
-/// Whether an owner is one that the operator gives: one of Milena's kinds, or the Secret with a cluster's copies.
+/// Returns whether the operator sets this kind of owner: one of Milena's kinds, or a backup Secret.
 pub fn is_given_by_operator(owner: &OwnerReference) -> bool {
     owner.api_version.split_once('/').is_some_and(|(group, _)| group == GROUP)
         || owner.kind == "Secret" && owner.name.ends_with("-copies")
 }
 
-/// The owners `wanted`, then those `present` that are no earlier objects of their names.
+/// Returns the `wanted` owners, followed by the `present` owners that have a different kind or name.
 pub fn with_owners(present: &[OwnerReference], wanted: &[OwnerReference]) -> Vec<OwnerReference> {
     let others = present.iter().filter(|one| !wanted.iter().any(|new| has_same_name(one, new)));
     wanted.iter().chain(others).cloned().collect()
@@ -105,10 +107,11 @@ fn label<'a>(object: &'a ObjectMeta, name: &str) -> Option<&'a str> {
     object.labels.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Gives an object that `owner`, and a `second` one beside it. Answers with its metadata then; one that is foreign stays as it is.
+/// Sets `owner` and optionally a `second` owner on an object, and returns its metadata. A foreign object is
+/// left unchanged.
 ///
 /// # Errors
-/// [`Error::Conflict`] where the object has changed meanwhile, or the KafkaCluster is about to go.
+/// [`Error::Conflict`] if the object has changed in the meantime, or if the KafkaCluster is terminating.
 pub async fn adopt(
     context: &Context,
     kind: &ApiResource,
@@ -133,14 +136,14 @@ pub async fn adopt(
     let got = write(context, &api, &present, ObjectMeta { managed_fields, ..with(owners) }).await?;
     if let Some(cluster) = cluster {
         tracing::info!(namespace = owner.namespace, kind = kind.kind, name, "adopting an object");
-        let note =
-            format!("The {} {name} was restored or left behind; it belongs to this KafkaCluster", kind.kind);
+        let note = format!("Adopted the {} {name}, which was restored or orphaned", kind.kind);
         context.tell(&cluster, EventType::Normal, "Adopted", &format!("Adopt{}", kind.kind), note).await;
     }
     Ok(got)
 }
 
-/// Takes away the owners that the operator gave an object, so that Kubernetes deletes it with none of them.
+/// Removes the owner references that the operator set, so that Kubernetes does not garbage collect the
+/// object.
 pub async fn release(
     context: &Context,
     kind: &ApiResource,
@@ -152,8 +155,13 @@ pub async fn release(
     let (given, others): (Vec<_>, Vec<_>) =
         present.owner_references.iter().flatten().cloned().partition(is_given_by_operator);
     if !given.is_empty() {
-        tracing::info!(namespace, kind = kind.kind, name, "an object is to outlive its KafkaCluster");
-        // Without an owner Argo CD would prune it.
+        tracing::info!(
+            namespace,
+            kind = kind.kind,
+            name,
+            "removing owner references so that the object outlives its KafkaCluster"
+        );
+        // Without these annotations, Argo CD would prune an object that has no owner.
         let annotations =
             Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         write(context, &api, &present, ObjectMeta { annotations, ..with(others) }).await?;
@@ -161,8 +169,8 @@ pub async fn release(
     Ok(())
 }
 
-/// The KafkaCluster past every cache: `kubectl delete --cascade=orphan` takes owners away, which a watch may show before it shows
-/// the deletion.
+/// Reads the KafkaCluster, bypassing the cache. `kubectl delete --cascade=orphan` removes owner references,
+/// and the watches may deliver that before the deletion.
 async fn read_living_cluster(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
     let found = within(api.get_opt(&owner.cluster)).await?;
@@ -176,7 +184,7 @@ fn with(owners: Vec<OwnerReference>) -> ObjectMeta {
     ObjectMeta { owner_references: Some(owners), ..ObjectMeta::default() }
 }
 
-/// Changes the metadata of the version that was judged.
+/// Patches the metadata, provided that the object is unchanged since it was read.
 async fn write(
     context: &Context,
     api: &Api<DynamicObject>,

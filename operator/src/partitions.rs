@@ -1,7 +1,7 @@
-//! Topics and partitions of one cluster: what the controller decides is written, and what comes of it handed back.
+//! Runs the controller for one cluster's topics and partitions, and writes its decisions.
 //!
-//! One round: the brokers that seem to be dead are confirmed, [`Controller::plan`] says what to write, and that is written;
-//! the answers of the API server go into the controller before the next one.
+//! Each reconcile confirms the brokers that seem dead, calls [`Controller::plan`], and writes the plan. The
+//! API server's responses are fed back into the controller before the next reconcile.
 //!
 //! [`Controller::plan`]: milena_controller::Controller::plan
 
@@ -38,29 +38,29 @@ use events::Events;
 use statuses::Statuses;
 use summary::Told;
 
-/// Wait after a write that another one came before.
+/// Delay after a write conflict.
 const MOMENT: Duration = Duration::from_millis(20);
-/// Wait after a write that failed.
+/// Delay after a failed write.
 const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Wait in a namespace that is being deleted: each object that goes there asks for it to be put back,
-/// and nothing can be made any more.
+/// Back-off in a terminating namespace. Every deleted object there triggers a write, but nothing can be
+/// created.
 const TERMINATING_NAMESPACE_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(4))
     .without_max_times();
-/// Shortest wait for a time to come.
+/// Minimum sleep until a deadline.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
-/// Longest wait for something to happen: deadlines are looked at again.
+/// Maximum sleep before deadlines are checked again.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// Brokers that are gone, in line.
+/// Capacity of the channel for exited brokers.
 const LINE: usize = 1024;
 
-/// Looks after one cluster's topics and partitions for as long as the operator runs.
+/// Reconciles one cluster's topics and partitions until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     let (tell_gone, mut gone) = mpsc::channel(LINE);
     let (events, write_events) = Events::new(context.clone());
     let statuses = Arc::new(Statuses::default());
-    // Both end with this task.
+    // Both tasks are aborted when this task ends.
     let mut others = JoinSet::new();
     others.spawn(Arc::clone(&statuses).run(Arc::clone(&handle), context.clone()));
     others.spawn(write_events);
@@ -94,7 +94,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         }
         let span = reconciler::span("partitions", &task.handle.name);
         let is_calm = task.round().instrument(span).await;
-        // Not before: no election waits for a label, or the zone of a node.
+        // Do this after the plan, so that no election waits for a label or a node's zone.
         task.liveness.label_pods().await;
         task.liveness.write_zones().await;
         task.liveness.connect();
@@ -113,22 +113,23 @@ struct Task {
     questions: Questions,
     statuses: Arc<Statuses>,
     events: Events,
-    /// The brokers as the controller knows them.
+    /// The brokers as they were last passed to the controller.
     shown: Brokers,
-    /// What the task that looks after the cluster's objects knows.
+    /// The summary that was last published to the cluster reconciler.
     told: Told,
-    /// The next wait in a namespace that is being deleted.
+    /// Back-off state for a terminating namespace.
     terminating_waits: backon::ExponentialBackoff,
 }
 
-/// What a plan was made for: the KafkaCluster, if there is one, and the versions of the objects that it changes.
+/// The state that a plan was based on: the KafkaCluster, if any, and the versions of the objects that it
+/// changes.
 struct Basis {
     cluster: Option<Arc<KafkaCluster>>,
     versions: Versions,
 }
 
 impl Task {
-    /// Another replica works, and says how the cluster stands.
+    /// Clears metrics and connections while another replica is the leader.
     fn stand_by(&mut self) {
         let (namespace, name) = &self.handle.name;
         self.context.metrics.show_partitions(namespace, name, None);
@@ -136,7 +137,7 @@ impl Task {
         self.liveness.disconnect();
     }
 
-    /// Plans, writes, and hands back. `false`: there is more to do at once.
+    /// Plans, writes, and feeds back the responses. Returns false if another reconcile is needed immediately.
     async fn round(&mut self) -> bool {
         let begun = std::time::Instant::now();
         let (processes, brokers) = {
@@ -169,17 +170,17 @@ impl Task {
         }
         for error in errors {
             match error {
-                // Until the namespace is gone there is nothing to do.
+                // There is nothing to do until the namespace is gone.
                 Error::Terminating => {
                     sleep(self.terminating_waits.next().unwrap_or_default()).await;
                     return true;
                 }
-                // What is there now has been handed in.
+                // The controller already has the object's current state.
                 error if error.is_harmless() => wait = wait.max(MOMENT),
                 error => {
                     wait = PARTITIONS_WRITE_RETRY_DELAY;
                     let (namespace, name) = &handle.name;
-                    tracing::warn!(namespace, name, %error, "partition state could not be written; trying again");
+                    tracing::warn!(namespace, name, %error, "failed to write partition state; retrying");
                 }
             }
         }
@@ -193,7 +194,7 @@ impl Task {
         is_calm && all_marked
     }
 
-    /// Takes requests out that are carried out; answers how long to wait after what failed.
+    /// Removes the annotations of handled requests. Returns the delay before a retry, or zero.
     async fn take_out_answered(&self, answers: Vec<HandledAnnotation>) -> Duration {
         let mut wait = Duration::ZERO;
         for answer in answers {
@@ -201,28 +202,28 @@ impl Task {
                 wait = PARTITIONS_WRITE_RETRY_DELAY;
                 if !error.is_harmless() {
                     let topic = answer.topic;
-                    tracing::warn!(topic, %error, "an annotation that is carried out cannot be taken out; trying again");
+                    tracing::warn!(topic, %error, "failed to remove a processed annotation; retrying");
                 }
             }
         }
         wait
     }
 
-    /// Takes the declaration of a restore out that is over; answers how long to wait after it failed.
+    /// Removes the annotation of a finished etcd restore. Returns the delay before a retry, or zero.
     async fn end_restore(&self, cluster: &KafkaCluster, declared: &str) -> Duration {
         let ended = annotations::end_restore(&self.context, &self.handle, cluster, declared).await;
         let Err(error) = ended else { return Duration::ZERO };
         if !error.is_harmless() {
             let (namespace, name) = &self.handle.name;
-            tracing::warn!(namespace, name, %error, "the annotation {} stays for now", names::RESTORED);
+            tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
         }
-        // It is looked at again after the wait.
+        // Retry after the delay.
         self.handle.wake_partitions.notify_one();
         PARTITIONS_WRITE_RETRY_DELAY
     }
 
-    /// What to write now, and what that was decided on. `None`: the cluster is being deleted. `confirmed`: brokers that
-    /// have just said that they run, with the generation of their logs.
+    /// Returns the next plan and the state that it is based on, or None if the cluster is being deleted.
+    /// `confirmed` has the log generation of each broker that has just confirmed that it is running.
     fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, Basis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
@@ -261,8 +262,7 @@ impl Task {
         }
     }
 
-    /// Waits until something changes, a broker is gone, or a time is up. Renewals of Leases only put off the next look
-    /// at which have expired.
+    /// Waits for a change, a broker exit or a deadline. Lease renewals only postpone the next expiry check.
     async fn wait(&mut self, gone: &mut mpsc::Receiver<Gone>) {
         loop {
             let (wait, is_due) = self.until_next_look();
@@ -271,7 +271,7 @@ impl Task {
                 () = self.context.deposed() => return,
                 Some((broker, epoch)) = gone.recv() => {
                     let (namespace, name) = &self.handle.name;
-                    tracing::info!(namespace, name, broker, epoch, "the process of a broker is gone: its connection was refused");
+                    tracing::info!(namespace, name, broker, epoch, "broker process exited: connection refused");
                     self.handle.state().brokers.apply_end(broker, epoch, self.clock.now());
                     return;
                 }
@@ -285,13 +285,13 @@ impl Task {
         }
     }
 
-    /// How long nothing can happen by itself; whether it is then time for a plan in any case.
+    /// Returns the time until the next deadline, and whether a plan is then needed even if nothing changed.
     fn until_next_look(&self) -> (Duration, bool) {
         let now = self.clock.now();
         let state = self.handle.state();
         let until = |time: Instant| time.saturating_sub(now);
         let expiry = state.brokers.next_expiry(now).map_or(LONGEST_WAIT, until);
-        // No plan is made for a cluster that is being deleted, so a time that has come would stay due.
+        // A terminating cluster gets no plans, so a passed deadline would stay due forever.
         let is_deleted =
             state.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some());
         let deadline =
@@ -304,7 +304,7 @@ impl Task {
     }
 }
 
-/// The time by the clock on the wall, to the second, as the API server keeps times.
+/// Returns the wall-clock time in whole seconds, as the API server stores it.
 fn seconds() -> Timestamp {
     let now = checked_now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)

@@ -1,5 +1,5 @@
-//! Requests in annotations that are carried out: the status remembers them first, and then they are taken away. A tool that puts
-//! them back asks for nothing new.
+//! Completes one-time requests made through annotations. A handled request is first recorded in the status
+//! and then removed, so it does not run again if a GitOps tool restores the annotation.
 
 use std::fmt::Debug;
 
@@ -15,28 +15,29 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::watch::trim;
 
-/// A request that is carried out, or a part of one.
+/// A request that was handled, fully or in part.
 pub struct Done<'a> {
     /// Namespace of the object.
     pub namespace: &'a str,
-    /// Its name.
+    /// Name of the object.
     pub name: &'a str,
-    /// Its uid.
+    /// UID of the object.
     pub uid: Option<&'a str>,
-    /// The annotation.
+    /// Name of the annotation.
     pub annotation: &'static str,
-    /// What it said, without what was carried out before: where it says something else by now, that stays.
+    /// The annotation's value without previously handled parts. If it has changed since, the annotation is
+    /// kept.
     pub text: &'a str,
-    /// What of that is carried out, and is not to be again.
+    /// The part that was handled and must not run again.
     pub carried_out: &'a str,
-    /// What of it is still to be done.
+    /// The part that is still pending.
     pub left: Option<&'a str>,
 }
 
-/// Remembers a request and takes it away. Answers with the object as it is then.
+/// Records a request as handled and removes it from the annotation. Returns the updated object.
 ///
 /// # Errors
-/// [`Error::Conflict`] where the annotation says something else by now.
+/// [`Error::Conflict`] if the annotation has changed in the meantime.
 pub async fn finish<K>(context: &Context, done: &Done<'_>) -> Result<K, Error>
 where
     K: Remembers + Clone + DeserializeOwned + Debug,

@@ -1,5 +1,6 @@
-//! Kubernetes' external metrics, by which a HorizontalPodAutoscaler follows a group's lag. The API server passes requests for
-//! `external.metrics.k8s.io` on to any replica. Brokers know only the replica that works, so the others ask that one.
+//! Serves the Kubernetes external metrics API, so that a HorizontalPodAutoscaler can scale on consumer lag.
+//! The API server forwards requests for `external.metrics.k8s.io` to any replica. Brokers only trust the
+//! leader, so other replicas relay requests to it.
 
 mod callers;
 mod credentials;
@@ -38,10 +39,10 @@ use query::{Metric, Query, Route};
 
 const GROUP: &str = "external.metrics.k8s.io";
 const VERSION: &str = "v1beta1";
-/// Describes nothing, in version 2 of OpenAPI and as the index of version 3: there is no kind that anybody writes.
+/// An empty OpenAPI v2 document, which is also an empty v3 index. The API has no writable kinds.
 const NO_PATHS: &[u8] = br#"{"swagger":"2.0","info":{"title":"Milena","version":"v1beta1"},"paths":{}}"#;
 
-/// Why a request gets no metric. The message shows in the autoscaler's conditions and Events.
+/// An error response. The message appears in the autoscaler's conditions and Events.
 #[derive(Debug, PartialEq, Eq)]
 struct Refusal {
     status: StatusCode,
@@ -54,10 +55,10 @@ impl Refusal {
     }
 
     fn unavailable(why: impl std::fmt::Display) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, format!("the lag is not known at the moment: {why}"))
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, format!("the lag is temporarily unavailable: {why}"))
     }
 
-    /// As Kubernetes' servers say it.
+    /// Converts the error into a Kubernetes `Status` response.
     fn into_response(self) -> Response<Full<Bytes>> {
         let reason = self.status.canonical_reason().unwrap_or_default().replace(' ', "");
         let status = json!({
@@ -71,14 +72,14 @@ impl Refusal {
 struct Server {
     context: Context,
     clusters: Arc<Clusters>,
-    /// None until the authority is there.
+    /// None until the CA is available.
     credentials: watch::Receiver<Option<Arc<Credentials>>>,
 }
 
-/// Takes the address and serves it. Other replicas reach this one at `pod_ip`.
+/// Binds `address` and serves the API in the background. Other replicas reach this replica at `pod_ip`.
 ///
 /// # Errors
-/// When the address cannot be taken.
+/// Fails if the address cannot be bound.
 pub async fn serve(
     address: SocketAddr,
     pod_ip: IpAddr,
@@ -91,7 +92,7 @@ pub async fn serve(
         let server = Arc::clone(&server);
         async move {
             if let Err(error) = server.serve_connection(stream).await {
-                tracing::debug!(%error, "a connection for external metrics broke");
+                tracing::debug!(%error, "external metrics connection failed");
             }
         }
     })
@@ -121,14 +122,14 @@ impl Server {
         request: &Parts,
         shown: &[CertificateDer<'static>],
     ) -> Result<Response<Full<Bytes>>, Refusal> {
-        // For each request: a connection may outlast the trust in its certificate.
+        // Authenticate every request, because a connection can outlive the trust in its certificate.
         let credentials = self.credentials().map_err(Refusal::unavailable)?;
         let caller = callers::identify(&credentials, shown, &request.headers, unix_time())?;
         if request.method != Method::GET {
-            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "metrics are only read"));
+            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported"));
         }
         let (namespace, metric) = match Route::of(request.uri.path())? {
-            // Kubernetes shows its own kinds to every user, too.
+            // Discovery needs no authorization, as for Kubernetes' own APIs.
             Route::Resources => return Ok(respond(StatusCode::OK, resources().to_string().into())),
             Route::Group => return Ok(respond(StatusCode::OK, group().to_string().into())),
             Route::OpenApi => return Ok(respond(StatusCode::OK, Bytes::from_static(NO_PATHS))),
@@ -173,7 +174,7 @@ fn resources() -> Value {
     })
 }
 
-/// One item: an autoscaler adds up all that there are.
+/// Returns a list with exactly one item, because an autoscaler sums all items.
 fn values(metric: Metric, query: &Query, quantity: &str) -> Value {
     let item = json!({
         "metricName": metric.name(), "metricLabels": query.labels, "timestamp": Time(Timestamp::now()), "value": quantity,

@@ -1,5 +1,5 @@
-//! KafkaSchemas: each is registered through one of its cluster's brokers, and its status says what came of it. A cluster
-//! without any has no reconciler for them.
+//! Registers KafkaSchemas through one of their cluster's brokers, and reports the result in their status. A
+//! cluster without KafkaSchemas has no reconciler for them.
 
 mod cycles;
 
@@ -31,16 +31,16 @@ use crate::reconciler::{self, Reconciler, Requeue};
 use crate::state::{Clusters, Handle};
 use crate::watch::{ObjectName, name_of};
 
-/// A registered schema is looked up again so often: somebody may have deleted its subject.
+/// Interval for checking a registered schema again, in case its subject was deleted.
 const REGISTERED_LOOK: Duration = Duration::from_secs(300);
-/// A refused one is offered again so often: the subject or its level may have changed.
+/// Interval for retrying a rejected schema, in case the subject or its compatibility level changed.
 const REFUSED_LOOK: Duration = Duration::from_secs(15);
-/// The labels of a namespace are read again after so long.
+/// How long the result of a namespace check is cached.
 const LABELS_LOOK: Duration = Duration::from_secs(10);
-/// Wait where the registry was not asked, or did not answer.
+/// Delay if the registry could not be asked or did not respond.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Watches KafkaSchemas. An operator without their definition, or the right to them, goes on without.
+/// Starts the controller. Without the CRD or the RBAC permissions, the rest of the operator keeps working.
 pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &Namespaces, clock: Clock) {
     let (schemas, keys) = (Cache::<KafkaSchema>::watch(context), Arc::new(Cache::<ClusterKey>::default()));
     tokio::spawn(enqueue_clusters(Arc::clone(&schemas), Arc::clone(&keys)));
@@ -78,17 +78,17 @@ fn cluster_of(schema: &KafkaSchema) -> (&str, &str) {
     namespaces::split(&schema.spec.cluster).unwrap_or((own_namespace, &schema.spec.cluster))
 }
 
-/// When an object is looked at again, unless it changes.
+/// The next scheduled check of an unchanged schema.
 struct Look {
-    /// What it was looked at with: its uid and generation, and its cluster's.
+    /// The UID and generation of the schema and of its cluster at the last check.
     basis: [Generation; 2],
     due: Instant,
 }
 
-/// Uid and generation of an object.
+/// The UID and generation of an object.
 type Generation = (Option<String>, Option<i64>);
 
-/// What a cluster has said to a namespace.
+/// The cached result of checking whether a cluster accepts a namespace.
 struct Permit {
     of_cluster: Generation,
     until: Instant,
@@ -101,14 +101,14 @@ struct SchemasReconciler {
     schemas: Arc<Cache<KafkaSchema>>,
     clusters: Arc<Clusters>,
     claimed: Namespaces,
-    /// May write while this replica holds the Lease.
+    /// A context that allows writes while this replica is the leader.
     operator: Context,
-    /// May write while, besides, no other operator has the namespace of the cluster in `handle`.
+    /// A context that also requires this operator to have claimed the namespace of the cluster in `handle`.
     context: Context,
     handle: Weak<Handle>,
     clock: Clock,
     looks: HashMap<ObjectName, Look>,
-    /// By namespace.
+    /// Cached results by namespace.
     permits: HashMap<String, Permit>,
 }
 
@@ -164,10 +164,14 @@ impl Reconciler for SchemasReconciler {
                 }
             }
             match self.report(object, &outcome, registration.compatibility()).await {
-                // It was deleted, or made anew: the watch brings that.
+                // The schema was deleted or re-created. The watch will deliver that.
                 Ok(()) | Err(Error::NotFound | Error::Conflict | Error::Terminating) => {}
                 Err(Error::Refused(why)) => {
-                    tracing::warn!(name = object.name_any(), why, "a KafkaSchema takes no status")
+                    tracing::warn!(
+                        name = object.name_any(),
+                        why,
+                        "the API server rejected a KafkaSchema's status"
+                    )
                 }
                 Err(error) => return Err(error),
             }
@@ -213,7 +217,7 @@ impl SchemasReconciler {
         Ok(())
     }
 
-    /// What is known of the cluster; `context` is then the one for its namespace.
+    /// Looks up the cluster, and switches `context` to the context for its namespace.
     fn find_cluster(&mut self) -> Option<Arc<Handle>> {
         let found = self.clusters.find(&self.cluster);
         let handle = found.as_ref().map_or_else(Weak::new, Arc::downgrade);
@@ -225,7 +229,8 @@ impl SchemasReconciler {
         found
     }
 
-    /// The objects that are not offered to the registry, and why. Of several with one subject the oldest has it.
+    /// Returns the schemas that must not be registered, with the reasons. If several have the same subject,
+    /// the oldest wins.
     fn find_refusals(
         &self,
         objects: &[&KafkaSchema],
@@ -242,22 +247,24 @@ impl SchemasReconciler {
             let (namespace, subject) = (object.namespace().unwrap_or_default(), object.subject());
             let owns =
                 |topic: &str| handle.is_some_and(|it| it.state().controller.is_topic_of(topic, &namespace));
-            let refusal = if let Some(refusal) =
-                self.permits.get(&namespace).and_then(|it| it.refusal.clone())
-            {
-                Some(refusal)
-            } else if cluster.is_some_and(|cluster| cluster.spec.schema_registry.is_none()) {
-                let message =
-                    format!("the KafkaCluster {name} has no registry: add schemaRegistry: {{}} to its spec");
-                Some(Outcome::refused("NoRegistry", message))
-            } else if namespace != *home && !has_any_right {
-                refuse_foreign_subject(&subject, &namespace, owns)
-            } else {
-                None
-            };
+            let refusal =
+                if let Some(refusal) = self.permits.get(&namespace).and_then(|it| it.refusal.clone()) {
+                    Some(refusal)
+                } else if cluster.is_some_and(|cluster| cluster.spec.schema_registry.is_none()) {
+                    let message = format!(
+                        "the KafkaCluster {name} has no schema registry: add schemaRegistry: {{}} to its \
+                         spec"
+                    );
+                    Some(Outcome::refused("NoRegistry", message))
+                } else if namespace != *home && !has_any_right {
+                    refuse_foreign_subject(&subject, &namespace, owns)
+                } else {
+                    None
+                };
             let taken = |owner: &String| {
                 let message = format!(
-                    "the KafkaSchema {owner} has the subject {subject}: change the schema there, or delete one of the two"
+                    "the KafkaSchema {owner} already uses the subject {subject}: change the schema there, \
+                     or delete one of the two"
                 );
                 Outcome::refused("SubjectTaken", message)
             };
@@ -272,7 +279,7 @@ impl SchemasReconciler {
         refusals
     }
 
-    /// The brokers that can be asked, or that all are too old for it.
+    /// Returns the brokers that can handle registry requests, or an error if all brokers are too old.
     fn find_brokers(&self, handle: &Handle) -> Result<Vec<(i32, Process)>, Outcome> {
         let state = handle.state();
         let (processes, brokers) = (state.brokers.processes(), state.brokers.judge(self.clock.now()));
@@ -284,14 +291,15 @@ impl SchemasReconciler {
         Ok(processes.into_iter().filter(|(id, process)| process.answers_schemas && lives(id)).collect())
     }
 
-    /// Asks the registry to the end. Where a broker has no answer, the next one is asked.
+    /// Runs a registration to completion. If a broker does not respond, tries the next broker.
     async fn register(
         &self,
         registration: &mut Registration<'_>,
         mut brokers: Vec<(i32, Process)>,
     ) -> Outcome {
         let questions = Questions::new(self.context.identity.clone());
-        let mut last = Outcome::Unanswered("no broker answers: see the KafkaCluster's conditions".to_owned());
+        let mut last =
+            Outcome::Unanswered("no broker responded: see the KafkaCluster's conditions".to_owned());
         while let Some((id, process)) = brokers.last() {
             if let Some(answer) = questions.ask_registry(*id, process, &registration.question()).await {
                 match registration.on_answer(&answer) {
@@ -305,7 +313,7 @@ impl SchemasReconciler {
         last
     }
 
-    /// Writes the status if it differs from what stands there, and an Event for a new version or a new refusal.
+    /// Writes the status if it changed, and publishes an Event for a new version or a new rejection.
     async fn report(
         &self,
         object: &KafkaSchema,
@@ -313,7 +321,7 @@ impl SchemasReconciler {
         compatibility: Option<Compatibility>,
     ) -> Result<(), Error> {
         let now = Timestamp::now();
-        // To the second, as the API server keeps times.
+        // Use whole seconds, as the API server does.
         let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
         let wanted = status(object, outcome, compatibility, now);
         let Some(updated) = self.context.update_status(object, &wanted).await? else { return Ok(()) };
@@ -323,7 +331,7 @@ impl SchemasReconciler {
             Outcome::Refused { reason, .. } => (EventType::Warning, *reason),
             _ => return Ok(()),
         };
-        // Events of one reason and action are a series, which keeps the message of the first.
+        // Events with the same reason and action are merged into a series that keeps the first message.
         let action = format!("Register-{}", object.metadata.generation.unwrap_or_default());
         let message = wanted.conditions.into_iter().map(|condition| condition.message).collect();
         self.context.tell(&object.object_ref(&()), type_, reason, &action, message).await;

@@ -1,4 +1,4 @@
-//! Secrets, each by its name: the operator never asks for all.
+//! Reads and writes Secrets by name. The operator never lists the content of all Secrets.
 
 pub mod rbac;
 
@@ -17,24 +17,24 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::{Claim, Owner, judge, with_owners};
 
-/// What a Secret that the operator made is for: its label.
+/// The purpose of a Secret that the operator created, stored in its component label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Component {
-    /// How brokers serve clients.
+    /// The listener config for brokers.
     Listeners,
-    /// The cluster's authority.
+    /// The cluster CA.
     Authority,
-    /// What passwords are checked against.
+    /// The password hashes of all users.
     Credentials,
-    /// What a user logs in with.
+    /// One user's password or certificate.
     User,
 }
 
 impl Component {
-    /// Every one of them.
+    /// All components.
     pub const ALL: [Self; 4] = [Self::Listeners, Self::Authority, Self::Credentials, Self::User];
 
-    /// The label's value.
+    /// Returns the label value.
     pub fn name(self) -> &'static str {
         match self {
             Self::Listeners => "listeners",
@@ -44,34 +44,35 @@ impl Component {
         }
     }
 
-    /// Whether it lasts as long as the volumes: [`crate::cluster_identity`] gives it its owners.
+    /// Returns whether the Secret lives as long as the volumes. [`crate::cluster_identity`] sets the owners
+    /// of such Secrets.
     pub fn is_lasting(self) -> bool {
         matches!(self, Self::Authority | Self::Credentials)
     }
 }
 
-/// What is known of a Secret that the operator made: all but its content.
+/// The cached metadata of a Secret that the operator created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
-    /// Its uid.
+    /// UID of the Secret.
     pub uid: String,
-    /// Its resourceVersion.
+    /// The Secret's resourceVersion.
     pub version: String,
-    /// The uid of the object with which it goes.
+    /// UID of its first owner.
     pub owner: String,
-    /// What it is for: the value of its label.
+    /// Value of its component label.
     pub component: String,
-    /// When the certificate in it is to be renewed, and which authority signed it, as its annotation says.
+    /// The annotation with its certificate's renewal time and the fingerprint of the signing CA.
     pub certificate: Option<String>,
 }
 
 impl Known {
-    /// Whether the Secret has changed since that resourceVersion.
+    /// Returns whether the Secret has changed since this resourceVersion.
     pub fn is_newer_than(&self, version: &str) -> bool {
         self.version.parse::<u64>().ok() > version.parse().ok()
     }
 
-    /// What its metadata says.
+    /// Extracts the fields from a Secret's metadata.
     pub fn of(metadata: &ObjectMeta) -> Self {
         let label = metadata.labels.as_ref().and_then(|labels| labels.get(names::COMPONENT));
         let owner = metadata.owner_references.iter().flatten().next().map(|owner| owner.uid.clone());
@@ -86,20 +87,21 @@ impl Known {
     }
 }
 
-/// A Secret as it should be.
+/// The desired state of a Secret.
 pub struct Wanted<'a> {
-    /// Its name.
+    /// Name of the Secret.
     pub name: &'a str,
-    /// What it is for.
+    /// Purpose of the Secret.
     pub component: Component,
-    /// Its keys with their texts.
+    /// Keys and values.
     pub data: Vec<(&'static str, String)>,
-    /// Its note on the certificate in it.
+    /// Value of the certificate annotation.
     pub certificate: Option<String>,
 }
 
 impl Owner {
-    /// Whose a Secret is that is to be that `component`. A KafkaUser that is called as the authority's Secret does not get it.
+    /// Returns the relation of a Secret to this owner. It also checks `component`, so that a KafkaUser named
+    /// like the CA Secret cannot adopt it.
     pub fn claim(&self, secret: &Secret, component: Component) -> Claim {
         let is_component = secret.labels().get(names::COMPONENT).is_some_and(|one| one == component.name());
         match judge(&secret.metadata, self) {
@@ -108,7 +110,7 @@ impl Owner {
         }
     }
 
-    /// A Secret of its own, in the place of one with the owners `present`.
+    /// Builds a Secret for this owner, to replace a Secret with the owners `present`.
     fn secret(&self, wanted: Wanted<'_>, present: &[OwnerReference]) -> Secret {
         let own = (!wanted.component.is_lasting()).then(|| self.reference.clone());
         let labels = [
@@ -138,7 +140,7 @@ impl Owner {
     }
 }
 
-/// The text under a key of a Secret.
+/// Returns the value of a Secret key as text.
 pub fn text(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.0.clone()).ok()
@@ -151,17 +153,18 @@ pub struct Secrets<'a> {
 }
 
 impl<'a> Secrets<'a> {
-    /// Those of that namespace.
+    /// Creates a client for this namespace.
     pub fn new(context: &'a Context, namespace: &str) -> Self {
         Self { context, api: Api::namespaced(context.client.clone(), namespace) }
     }
 
-    /// One, as it is now.
+    /// Reads a Secret from the API server.
     pub async fn get(&self, name: &str) -> Result<Option<Secret>, Error> {
         within(self.api.get_opt(name)).await
     }
 
-    /// Makes one, or gives that which was `found` this content and no other. [`Error::Conflict`]: it is another one by now.
+    /// Creates a Secret, or replaces the content of the Secret that was `found`. Returns [`Error::Conflict`]
+    /// if it has changed since.
     pub async fn put(
         &self,
         found: Option<&Secret>,
@@ -175,16 +178,15 @@ impl<'a> Secrets<'a> {
         let Some(found) = found else { return within(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
         if owner.claim(found, component) == Claim::Foreign {
-            let message = format!(
-                "the Secret {name} exists and is not the operator's: delete it, or give it another name"
-            );
+            let message =
+                format!("the Secret {name} exists and is not managed by the operator: delete or rename it");
             return Err(Error::Refused(message));
         }
         secret.metadata.resource_version = found.resource_version();
         within(self.api.replace(&name, &parameters, &secret)).await
     }
 
-    /// Gives one that was `found` to that owner, with the content that it has.
+    /// Sets the owner of a Secret without changing its content.
     pub async fn adopt(&self, found: &Secret, owner: &Owner) -> Result<Secret, Error> {
         self.context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
@@ -194,7 +196,7 @@ impl<'a> Secrets<'a> {
         within(self.api.replace(&found.name_any(), &parameters, &secret)).await
     }
 
-    /// Makes the Secret for what passwords are checked against, which brokers and the operator fill entry by entry.
+    /// Creates the empty credentials Secret, to which brokers and the operator add one entry per user.
     pub async fn create_credentials(&self, cluster: &Owner) -> Result<(), Error> {
         let name = names::credentials_secret(&cluster.cluster);
         let wanted =
@@ -205,16 +207,16 @@ impl<'a> Secrets<'a> {
         }
     }
 
-    /// Changes a part of one, and answers with its version then.
+    /// Applies a merge patch and returns the new resourceVersion.
     pub async fn patch(&self, name: &str, change: Value) -> Result<String, Error> {
         self.context.may_write()?;
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        // What is in it may be a megabyte.
+        // Only request the metadata, because the content can be a megabyte.
         let got = within(self.api.patch_metadata(name, &parameters, &Patch::Merge(change))).await?;
         Ok(got.resource_version().unwrap_or_default())
     }
 
-    /// Deletes one, if it is still that of the given uid. It may be gone already.
+    /// Deletes a Secret if it still has this UID. A missing Secret is not an error.
     pub async fn delete(&self, name: &str, uid: Option<String>) -> Result<(), Error> {
         self.context.may_write()?;
         let parameters = DeleteParams::default().preconditions(Preconditions { uid, resource_version: None });

@@ -1,4 +1,4 @@
-//! Which kinds are watched, and where their changes go.
+//! Starts the watches and controllers, and routes watch events to the cached state.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -30,8 +30,9 @@ use crate::state::{Clusters, cluster_label};
 use crate::users;
 use crate::watch::{Change, Watch, deliver};
 
-/// Starts every watch. `synced` becomes true when each has brought its first list, but for those of users and their Secrets: for
-/// them `users_synced` does, and `mirrors_synced` for KafkaMirrors. `ended`: a definition was deleted, and with it what is watched here.
+/// Starts all watches and controllers. `synced`, `users_synced` and `mirrors_synced` become true when the
+/// initial lists of the core kinds, of KafkaUsers and of KafkaMirrors are complete. `ended` becomes true if a
+/// watched CRD is deleted.
 pub fn start(
     context: &Context,
     synced: Sender<bool>,
@@ -80,7 +81,7 @@ pub fn start(
     starter.add(scope.apis(client), "kafkapartitions", &Config::default(), of_chunk, move |change| {
         into.chunk(change)
     });
-    // Leases and pods of brokers, and no others.
+    // Only watch the Leases and pods of brokers.
     let brokers = Config::default().labels(names::CLUSTER);
     let into = Arc::clone(&clusters);
     starter.add(scope.apis(client), "leases", &brokers, cluster_label, move |change| into.lease(change));
@@ -98,8 +99,8 @@ pub fn start(
     clusters
 }
 
-/// Watches that came with a later version than the first: where the operator's roles are of that one, or the definitions, it does
-/// without.
+/// Starts the watches that the first release did not have. The operator keeps working if its RBAC roles or
+/// CRDs are too old for them.
 fn start_late_ones(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
     let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
     let (scope, client) = (&context.scope, &context.client);
@@ -117,7 +118,7 @@ fn start_late_ones(context: &Context, clusters: &Arc<Clusters>, synced: Sender<b
     starter.lists.done();
 }
 
-/// KafkaMirrors came later still: users do not wait for them.
+/// Starts the KafkaMirror watch. It has its own sync flag, so that users do not wait for this even newer CRD.
 fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
     let starter = Starter { context, lists: Arc::new(Lists::new(synced)), may_be_refused: true, ended };
     let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));
@@ -126,7 +127,8 @@ fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<boo
     starter.lists.done();
 }
 
-/// Watches the Secrets that the operator has made, in namespaces that have clusters: it may see no others.
+/// Watches the operator's own Secrets in each namespace that has a cluster. It has no access to other
+/// namespaces.
 async fn watch_secrets(
     context: Context,
     clusters: Arc<Clusters>,
@@ -161,7 +163,7 @@ async fn watch_secrets(
     }
 }
 
-/// Starts one watch after the other.
+/// Starts a group of watches.
 struct Starter<'a> {
     context: &'a Context,
     lists: Arc<Lists>,
@@ -200,14 +202,14 @@ impl Starter<'_> {
     }
 }
 
-/// How many first lists are still to come.
+/// Counts the initial lists that are still pending.
 struct Lists {
     missing: AtomicUsize,
     synced: Sender<bool>,
 }
 
 impl Lists {
-    /// One is to come: that all watches have been started.
+    /// Starts at one, which the caller completes after it has started all watches.
     fn new(synced: Sender<bool>) -> Self {
         Self { missing: AtomicUsize::new(1), synced }
     }
@@ -218,7 +220,7 @@ impl Lists {
 
     fn done(&self) {
         if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
-            tracing::info!("every first list is complete");
+            tracing::info!("caches are synced");
             self.synced.send_replace(true);
         }
     }

@@ -1,6 +1,7 @@
-//! What is known of each KafkaCluster: filled by the watches, read by the two tasks that look after it.
+//! The cached state of each KafkaCluster, which watches write and reconcilers read.
 //!
-//! There are no queues. A watch changes the state and wakes a task; a task that was busy sees all changes at once.
+//! There are no event queues. A watch updates the state and wakes a task, and a task that was busy sees all
+//! changes at once.
 
 pub mod backup_format;
 pub mod backup_ledger;
@@ -35,40 +36,42 @@ use write_responses::Deletions;
 pub use partitions::Versions;
 pub use summary::{Summary, summarize};
 
-/// Plural of the kind, and name: an object of a cluster.
+/// The plural resource name and the name of an object that a cluster owns.
 pub type OwnedName = (String, String);
 
-/// What is known of one cluster.
+/// The cached state of one cluster.
 pub struct State {
-    /// The KafkaCluster; `None` while there are only topics that name it, or what is left of it.
+    /// The KafkaCluster. None if only resources that refer to it, or its leftover objects, exist.
     pub cluster: Option<Arc<KafkaCluster>>,
-    /// The objects that it is made of, as they are.
+    /// The live objects that it owns.
     pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
-    /// Its users, without their rights, by name of the object.
+    /// Its KafkaUsers by name, without their ACLs and quotas.
     pub users: BTreeMap<String, Arc<KafkaUser>>,
     /// Its KafkaMirrors, by name.
     pub mirrors: BTreeMap<String, Arc<KafkaMirror>>,
-    /// It has had one since the operator started. Its brokers keep their rights, by which they learn that the last is gone.
+    /// Whether it has had a mirror since the operator started. Brokers keep their RBAC permissions, which
+    /// they need to see the last mirror's removal.
     pub had_mirrors: bool,
-    /// Secrets that the operator made for it and for its users.
+    /// The Secrets that the operator created for the cluster and its users.
     pub secrets: BTreeMap<String, Known>,
-    /// Which of the objects that the operator makes were deleted lately.
+    /// Recent deletions of objects that the operator creates.
     deletions: Deletions,
     /// Topics and partitions.
     pub controller: Controller,
     /// Versions of the KafkaPartitions objects.
     pub objects: Objects,
-    /// Brokers, and which of them live.
+    /// Brokers and their liveness.
     pub brokers: Brokers,
-    /// Copies of its objects, and what is to outlive their definitions.
+    /// The state of the backup Secrets, and the objects that they must own.
     pub copies: Ledger,
-    /// Which brokers share a node, and what is done about it.
+    /// A message about brokers that share a node.
     pub shared_nodes: Option<String>,
-    /// What its members' object says of the ranges of nodes; none while there is no such object.
+    /// The node ranges annotation of the membership object. None while that object does not exist.
     pub node_ranges: Option<String>,
-    /// Topics and partitions were looked at since the start: before, nothing is known of what is missing.
+    /// Whether partitions have been planned since this replica became the leader. Until then, the summary is
+    /// incomplete.
     pub planned: bool,
-    /// Nothing is left of the cluster: its tasks end.
+    /// Whether nothing is left of the cluster, so that its tasks must end.
     pub closed: bool,
 }
 
@@ -79,7 +82,7 @@ impl State {
         self.cluster.is_none() && known == 0 && self.users.is_empty() && self.mirrors.is_empty()
     }
 
-    /// A KafkaMirror as a watch or an answer shows it. One that is older than what is known is passed over.
+    /// Stores a KafkaMirror from a watch or a write response, unless a newer version is cached.
     pub fn apply_mirror(&mut self, mirror: KafkaMirror) {
         if self
             .mirrors
@@ -90,9 +93,10 @@ impl State {
         }
     }
 
-    /// A KafkaUser as it is now.
+    /// Stores a KafkaUser.
     fn apply_user(&mut self, mut user: KafkaUser) {
-        // What a user may do and use is the brokers' business, and thousands of users are kept.
+        // Only brokers need ACLs and quotas. Drop them to save memory, because there can be thousands of
+        // users.
         let spec = &mut user.spec;
         (spec.authorization, spec.quotas) = (None, None);
         spec.quotas_by_client.clear();
@@ -100,27 +104,27 @@ impl State {
         self.users.insert(user.name_any(), Arc::new(user));
     }
 
-    /// Whether clients come from outside the Kubernetes cluster: the operator leads them to pods itself.
+    /// Returns whether the cluster has external listeners, whose endpoints the operator manages.
     fn is_reached_from_outside(&self) -> bool {
         let listeners = self.cluster.iter().flat_map(|cluster| cluster.spec.listeners.iter().flatten());
         listeners.into_iter().any(|listener| listener.kind != ListenerType::Internal)
     }
 }
 
-/// One cluster.
+/// A shared handle to one cluster's state and tasks.
 pub struct Handle {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
     state: Mutex<State>,
-    /// Wakes the task that looks after the cluster's objects.
+    /// Wakes the task that reconciles the cluster's objects.
     pub wake_objects: Notify,
-    /// Wakes the task that looks after topics and partitions.
+    /// Wakes the task that reconciles topics and partitions.
     pub wake_partitions: Notify,
-    /// Wakes the task that looks after mirrors.
+    /// Wakes the task that reconciles mirrors.
     pub wake_mirrors: Notify,
-    /// Wakes the task that keeps copies.
+    /// Wakes the task that writes the backup Secrets.
     pub wake_copies: Notify,
-    /// Wakes the task that tells brokers the ranges of nodes.
+    /// Wakes the task that publishes node ranges.
     pub wake_node_ranges: Notify,
 }
 
@@ -154,21 +158,21 @@ impl Handle {
         }
     }
 
-    /// Whether nothing is left of the cluster.
+    /// Returns whether nothing is left of the cluster.
     pub fn is_closed(&self) -> bool {
         self.state().closed
     }
 
-    /// The state, to read or to change; not to be held while waiting for anything.
+    /// Locks the state. The guard must not be held across an await.
     pub fn state(&self) -> MutexGuard<'_, State> {
-        // A panic elsewhere left plain data, which the watches go on correcting.
+        // Ignore poisoning. The data is plain state that the watches keep correcting.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// All clusters.
 pub struct Clusters {
-    /// Topics and users that are in other namespaces than their clusters.
+    /// Topics and users in a different namespace than their cluster.
     pub delegates: DelegateRegistry,
     /// One key per cluster, enqueued whenever its users must be reconciled.
     pub user_queue: Arc<Cache<ClusterKey>>,
@@ -177,7 +181,7 @@ pub struct Clusters {
     begin: Box<dyn Fn(Arc<Handle>) + Send + Sync>,
 }
 
-/// Which tasks a change concerns.
+/// The tasks to wake after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wake {
     Objects,
@@ -192,7 +196,7 @@ enum Wake {
 }
 
 impl Clusters {
-    /// Returns an empty set of clusters; `begin` is called for each cluster that is heard of for the first time.
+    /// Returns an empty set of clusters. `begin` is called when a cluster is first seen.
     pub fn new(clock: Clock, begin: impl Fn(Arc<Handle>) + Send + Sync + 'static) -> Self {
         Self {
             delegates: DelegateRegistry::default(),
@@ -203,15 +207,15 @@ impl Clusters {
         }
     }
 
-    /// A cluster, if anything is known of it.
+    /// Returns a cluster's handle, if it has any cached state.
     pub fn find(&self, name: &ObjectName) -> Option<Arc<Handle>> {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
-    /// Changes what is known of a cluster, which is made if it is new and forgotten if nothing is left of it, and wakes
-    /// the tasks that have to know.
+    /// Updates a cluster's state and wakes the affected tasks. Creates the state if it is new, and removes it
+    /// once it is empty.
     fn change(&self, name: &ObjectName, change: impl FnOnce(&mut State) -> Wake) {
-        // Held throughout, so that no cluster is forgotten while something is added to it.
+        // Hold the lock throughout, so that a cluster is not removed while something is added to it.
         let mut clusters = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
         let handle = clusters.entry(name.clone()).or_insert_with(|| {
             let handle = Arc::new(Handle::new(name.clone()));
@@ -225,7 +229,7 @@ impl Clusters {
             if is_over {
                 state.controller = Controller::new(&name.1);
             }
-            // Secrets outlive a cluster, and their watch does not bring them a second time.
+            // Secrets outlive a cluster, and their watch would not deliver them again.
             let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.copies.has_news))
@@ -259,7 +263,7 @@ impl Clusters {
         }
     }
 
-    /// A change of a KafkaCluster.
+    /// Handles a change of a KafkaCluster.
     pub fn cluster(&self, change: Change<KafkaCluster>) {
         let (name, object) = match change {
             Change::Applied(object) | Change::Found(object) => {
@@ -280,7 +284,7 @@ impl Clusters {
         });
     }
 
-    /// A change of an object of the kind `plural` that a cluster is made of.
+    /// Handles a change of an owned object of the kind `plural`.
     pub fn owned(&self, plural: &str, change: Change<DynamicObject>) {
         let deletion = Deletions::of(&change);
         let Some((cluster, name, object)) = sort(change, cluster_label) else { return };
@@ -296,7 +300,7 @@ impl Clusters {
         });
     }
 
-    /// A change of a KafkaUser.
+    /// Handles a change of a KafkaUser.
     pub fn user(&self, change: Change<KafkaUser>) {
         let Some(change) = self.delegates.sort_out(change) else { return };
         let Some((cluster, name, user)) = sort(change, |user| Some(user.cluster_name().to_owned())) else {
@@ -312,7 +316,7 @@ impl Clusters {
         });
     }
 
-    /// A change of a KafkaMirror. One of its status alone wakes no task.
+    /// Handles a change of a KafkaMirror. A status-only change wakes no task.
     pub fn mirror(&self, change: Change<KafkaMirror>) {
         let Some((cluster, name, mirror)) = sort(change, |mirror| Some(mirror.spec.cluster.clone())) else {
             return;
@@ -325,7 +329,7 @@ impl Clusters {
                 None => drop(state.mirrors.remove(&name)),
             }
             match std::mem::replace(&mut state.had_mirrors, true) {
-                // Brokers get further rights.
+                // Brokers need additional RBAC permissions for the first mirror.
                 false => Wake::All,
                 true if is_news => Wake::Mirrors,
                 true => Wake::Neither,
@@ -333,7 +337,7 @@ impl Clusters {
         });
     }
 
-    /// A change of a Secret that the operator made. The content is not kept.
+    /// Handles a change of a Secret that the operator created. The content is not cached.
     pub fn secret(&self, change: Change<PartialObjectMeta<Secret>>) {
         let deletion = Deletions::of(&change);
         let Some((cluster, name, secret)) = sort(change, cluster_label) else { return };
@@ -347,17 +351,17 @@ impl Clusters {
             };
             let is_users = known.iter().chain(&before).all(|known| known.component == Component::User.name());
             match () {
-                // This process made it so.
+                // This is the echo of this process's own write.
                 () if known == before => Wake::Neither,
                 () if is_users => Wake::Users,
                 () => Wake::ObjectsAndUsers,
             }
         });
-        // What this process has made, such as a renewed certificate, is to reach other namespaces, too.
+        // This process's own writes, such as a renewed certificate, must also reach other namespaces.
         self.delegates.wake(&cluster);
     }
 
-    /// A change of a KafkaTopic.
+    /// Handles a change of a KafkaTopic.
     pub fn topic(&self, change: Change<KafkaTopic>) {
         let Some(change) = self.delegates.sort_out(change) else { return };
         let removal =
@@ -369,7 +373,8 @@ impl Clusters {
             state.copy_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
-                // Without a KafkaCluster it cannot be put away: its records are kept as those of a missing one.
+                // Without a KafkaCluster, the topic cannot be soft-deleted. Keep its data as that of a
+                // missing topic.
                 None if state.cluster.is_none() => {
                     state.controller.remove_topic(&name, Removal::FoundMissing)
                 }
@@ -379,7 +384,7 @@ impl Clusters {
         });
     }
 
-    /// A change of a KafkaPartitions object.
+    /// Handles a change of a KafkaPartitions object.
     pub fn chunk(&self, change: Change<KafkaPartitions>) {
         let version = if let Change::Deleted(object) = &change { object.resource_version() } else { None };
         let deletion = Deletions::of(&change);
@@ -404,7 +409,7 @@ impl Clusters {
         });
     }
 
-    /// A change of a broker's Lease. A renewal wakes no task.
+    /// Handles a change of a broker's Lease. A renewal wakes no task.
     pub fn lease(&self, change: Change<Lease>) {
         if matches!(change, Change::Broken) {
             return self.leases_broken();
@@ -421,7 +426,7 @@ impl Clusters {
         });
     }
 
-    /// The watch of Leases is broken: what is known of them is old.
+    /// Handles a failure of the Lease watch, after which the cached Leases may be stale.
     fn leases_broken(&self) {
         let now = self.clock.now();
         for handle in self.handles.lock().unwrap_or_else(PoisonError::into_inner).values() {
@@ -430,7 +435,7 @@ impl Clusters {
         }
     }
 
-    /// A change of a broker's pod.
+    /// Handles a change of a broker's pod.
     pub fn pod(&self, change: Change<Pod>) {
         let now = self.clock.now();
         let Some((cluster, name, pod)) = sort(change, cluster_label) else { return };
@@ -449,7 +454,7 @@ impl Clusters {
     }
 }
 
-/// Which cluster a change of an object concerns, the object's name, and what it is now.
+/// Splits a change into the cluster, the object's name, and the object if it still exists.
 fn sort<K: Resource>(
     change: Change<K>,
     cluster_of: fn(&K) -> Option<String>,
@@ -465,7 +470,7 @@ fn sort<K: Resource>(
     }
 }
 
-/// The KafkaCluster that an object's label names.
+/// Returns the KafkaCluster name from an object's label.
 pub fn cluster_label<K: Resource>(object: &K) -> Option<String> {
     object.labels().get(milena_crds::names::CLUSTER).cloned()
 }

@@ -1,14 +1,14 @@
-//! Which of the operator's clusters take a new image just now. A cluster needs its turn for each restart, so a new operator has
-//! nothing to learn from the last one.
+//! Limits how many clusters upgrade their image at once. A cluster needs a slot for each restart, so a new
+//! leader needs no state from the previous leader.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The clusters that have their turn; a clone is the same thing.
+/// The clusters that hold a slot. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct UpgradeSlots(Arc<Mutex<BTreeSet<String>>>);
 
-/// One cluster's turn, until it is dropped.
+/// One cluster's slot, which is released on drop.
 #[derive(Debug)]
 pub struct UpgradeSlot {
     slots: UpgradeSlots,
@@ -16,10 +16,10 @@ pub struct UpgradeSlot {
 }
 
 impl UpgradeSlots {
-    /// A turn for the cluster, if fewer than `most` have one.
+    /// Takes a slot if fewer than `most` clusters hold one.
     ///
     /// # Errors
-    /// The clusters that have theirs.
+    /// The clusters that hold slots.
     pub fn take(&self, cluster: String, most: u32) -> Result<UpgradeSlot, Vec<String>> {
         let mut all = self.lock();
         if u32::try_from(all.len()).unwrap_or(u32::MAX) >= most {

@@ -1,7 +1,8 @@
-//! KafkaUsers: what a user logs in with is made, renewed, and taken away with the object.
+//! Reconciles KafkaUsers: creates, renews and removes their credentials.
 //!
-//! A user's Secret goes with the KafkaUser, whose owner reference it has. What brokers check passwords against is one Secret for
-//! all users of a cluster, with an entry each, which brokers write, too, for Kafka's tools.
+//! Each KafkaUser owns a Secret with its password or certificate. Brokers verify passwords against the
+//! cluster's credentials Secret, which has one entry per user. Brokers also write entries there on behalf of
+//! Kafka's tools.
 
 mod certificate;
 mod credentials;
@@ -42,28 +43,28 @@ use decide::{Step, Trouble};
 
 pub use password::jaas_config;
 
-/// Users that are looked after side by side.
+/// Maximum number of users reconciled concurrently.
 const CONCURRENT_USERS: usize = 16;
-/// So many users log in before the next ones are begun with.
+/// Batch size. The users of one batch become ready before the next batch starts.
 const TOGETHER: usize = 64;
 /// Longest wait for the initial list of Secrets.
 const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How soon something is noticed that is not watched, where it stands in the way of a user.
+/// Polling interval for a user that is blocked by something that is not watched.
 const SOON: Duration = Duration::from_secs(15);
-/// The same for passwords that users have brought, and certificates that are to be renewed.
+/// Polling interval for user-provided passwords and certificate renewals.
 const LATER: Duration = Duration::from_secs(300);
 
-/// What is remembered from round to round.
+/// State that is kept between reconciles.
 #[derive(Default)]
 struct Memory {
     entries: Option<Entries>,
-    /// The cluster's authority, with the version of its Secret, and when it was read.
+    /// The version of the CA Secret, the time when it was read, and the cluster CA.
     authority: Option<(String, Instant, Result<Arc<Authority>, String>)>,
-    /// Users whose Secrets are to be looked at again although nothing has happened to them.
+    /// When to check each user's Secret again if no event arrives.
     again: BTreeMap<String, Instant>,
 }
 
-/// What is known of a cluster's users.
+/// A snapshot of the cached state for one reconcile.
 struct Observed {
     cluster: Option<Owner>,
     users: Vec<Arc<KafkaUser>>,
@@ -134,15 +135,15 @@ fn observe(handle: &Handle) -> Observed {
     }
 }
 
-/// What became of one user.
+/// The result for one user.
 struct Done {
     user: Arc<KafkaUser>,
-    /// The user's entry among the credentials, where there is a new one.
+    /// The user's new entry for the credentials Secret, if any.
     entry: Option<(String, String)>,
     result: Result<(), Trouble>,
 }
 
-/// Brings every user to where the object wants it. Answers when to look again if nothing happens.
+/// Reconciles all users. Returns the delay until the next reconcile if no event arrives.
 async fn round(
     handle: &Handle,
     context: &Context,
@@ -181,7 +182,7 @@ async fn round(
     Ok(next.unwrap_or(LATER).min(LATER))
 }
 
-/// What is to be done for each user.
+/// Returns the step to take for each user that is due.
 fn due(users: &[&Arc<KafkaUser>], observed: &Observed, memory: &mut Memory) -> Vec<(Arc<KafkaUser>, Step)> {
     let now = Instant::now();
     memory.again.retain(|_, at| *at > now);
@@ -197,8 +198,8 @@ fn due(users: &[&Arc<KafkaUser>], observed: &Observed, memory: &mut Memory) -> V
     users.iter().filter_map(step).collect()
 }
 
-/// Does it for some users side by side: their Secrets, then all their entries among the credentials with one change, then what people
-/// see.
+/// Reconciles a batch of users: writes their Secrets concurrently, then all their credentials entries in one
+/// patch, then their statuses.
 async fn carry_out(
     handle: &Handle,
     context: &Context,
@@ -222,7 +223,7 @@ async fn carry_out(
     if let Some(entries) = &mut memory.entries {
         match entries.write(context, cluster, new).await {
             Ok(()) => {}
-            // It holds a megabyte.
+            // A Secret holds at most 1 MiB.
             Err(Error::Refused(why)) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
                     one.result = Err(Trouble::new("PasswordNotStored", why.clone()));
@@ -241,7 +242,7 @@ async fn carry_out(
     failed
 }
 
-/// Reads the authority anew where it has changed, and now and then.
+/// Reads the CA again if its Secret changed or the cached value is old.
 async fn refresh_authority(
     context: &Context,
     cluster: &Owner,
@@ -259,7 +260,7 @@ async fn refresh_authority(
     Ok(())
 }
 
-/// Makes what one user logs in with.
+/// Creates or updates one user's password or certificate.
 async fn look_after(
     handle: &Handle,
     context: &Context,

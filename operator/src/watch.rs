@@ -1,5 +1,5 @@
-//! Watches: each change of an object once, trimmed to what is of use, and told apart where it matters: an object that
-//! was seen to go, and one that is only found missing.
+//! Runs watches. Each change is delivered once, without unneeded metadata. An observed deletion is
+//! distinguished from an object that is merely missing from a new list.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,63 +20,65 @@ use serde::de::DeserializeOwned;
 
 use crate::{crds::Definition, metrics::Metrics};
 
-/// What kubectl keeps of what it last applied.
+/// The annotation in which kubectl stores the last applied configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Length of one watch in seconds; a connection that was cut without a word is noticed when it is over.
+/// Timeout of one watch request. A silently dropped connection is detected when it expires.
 const WATCH_SECONDS: u32 = 30;
 
-/// Most events that are looked at together.
+/// Maximum number of events processed in one batch.
 const BATCH: usize = 256;
 
-/// Wait before a watch is asked for again that was refused: definitions come back, and so does the right to Secrets.
+/// Delay before retrying a rejected watch. CRDs and RBAC permissions can come back.
 const REFUSED_WATCH_DELAY: Duration = Duration::from_secs(10);
-/// Not before it has been refused for so long: definitions that are being installed are there in a moment.
+/// The delay only applies once a watch has been rejected for this long, because CRDs that are being installed
+/// appear within moments.
 const LASTING_REFUSAL: Duration = Duration::from_secs(30);
 
 /// Namespace and name of an object.
 pub type ObjectName = (String, String);
 
-/// A change of one object, or of what is known of all of a kind.
+/// A change of one object, or of the state of the whole watch.
 #[derive(Debug)]
 pub enum Change<K> {
-    /// The object is new, or has changed.
+    /// The object was created or updated.
     Applied(K),
-    /// The object was in a list: it may be as old as you like.
+    /// The object was in a list, so it may be arbitrarily old.
     Found(K),
-    /// The object was seen to go; this is its last state.
+    /// The object's deletion was observed. This is its last state.
     Deleted(K),
-    /// The object is missing from a new list: it went while it was not watched.
+    /// The object is missing from a new list, so it was deleted while the watch was down.
     Missing {
-        /// Which object.
+        /// Namespace and name of the object.
         name: ObjectName,
-        /// Its KafkaCluster, by namespace and name.
+        /// Namespace and name of its KafkaCluster.
         cluster: ObjectName,
     },
     /// A list is complete.
     Listed,
-    /// The watch is broken; what is known may be old.
+    /// The watch failed, so the cache may be stale.
     Broken,
 }
 
-/// What a kind is watched for.
+/// The configuration of one watch.
 pub struct Watch<K: Resource> {
-    /// Where.
+    /// The API to watch.
     pub api: Api<Guarded<K>>,
-    /// Which objects.
+    /// Selectors and other watcher options.
     pub config: Config,
-    /// Resource in the plural, for logs and counts.
+    /// Plural resource name, for logs and metrics.
     pub resource: String,
-    /// The name of the KafkaCluster that an object belongs to; objects without one are left out.
+    /// Returns the name of an object's KafkaCluster. Objects without a cluster are skipped.
     pub cluster_of: fn(&K) -> Option<String>,
-    /// The operator may do without: where it has no right to watch, or there is no such kind, it says so once and asks seldom.
+    /// Whether the watch is optional. If the permission or the kind is missing, the operator logs that once
+    /// and retries slowly.
     pub may_be_refused: bool,
-    /// The definition of the kind, where it is one of Milena's.
+    /// The kind's CRD, if it is one of Milena's.
     pub definition: Option<Definition>,
 }
 
-/// Hands each change that a watch shows to `sink`, for ever. Objects that go because their definition does are no change: then
-/// nothing is handed on any more.
+/// Passes every change to `sink`, forever. If objects are deleted because their CRD is, it stops delivering
+/// changes instead.
 pub async fn deliver<K>(watch: Watch<K>, metrics: Metrics, mut sink: impl FnMut(Change<K>))
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -96,7 +98,7 @@ where
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
                         if !is_wished && index.loses(&event) {
-                            // The answer counts for all that has come by now.
+                            // One check covers the whole batch.
                             is_wished = definition.stands().await;
                             if !is_wished {
                                 definition.tell_end();
@@ -114,8 +116,8 @@ where
                         tracing::warn!(
                             resource = watch.resource,
                             %error,
-                            "the operator goes on without these objects: install its roles and definitions anew, with the chart of \
-                             its version"
+                            "cannot watch this resource; continuing without it. Reinstall the operator's \
+                             RBAC roles and CRDs with the matching chart version"
                         );
                     }
                     if refused_since.get_or_insert_with(Instant::now).elapsed() >= LASTING_REFUSAL {
@@ -123,7 +125,7 @@ where
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(resource = watch.resource, %error, "a watch broke; trying again");
+                    tracing::warn!(resource = watch.resource, %error, "watch failed; retrying");
                     sink(Change::Broken);
                 }
             }
@@ -131,7 +133,7 @@ where
     }
 }
 
-/// Whether the API server does not let the operator watch, or knows no such kind.
+/// Returns whether the watch is forbidden or the kind does not exist.
 fn is_refusal(error: &watcher::Error) -> bool {
     let (watcher::Error::InitialListFailed(cause)
     | watcher::Error::WatchStartFailed(cause)
@@ -139,11 +141,11 @@ fn is_refusal(error: &watcher::Error) -> bool {
     else {
         return false;
     };
-    // That there is no such kind is said in plain text, without a reason.
+    // The response for an unknown kind is plain text and has no reason.
     matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.code == 404)
 }
 
-/// Which objects are known, so that a new list shows which are missing.
+/// The names of the known objects, for detecting objects that are missing from a new list.
 #[derive(Default)]
 struct Index {
     known: HashMap<ObjectName, ObjectName>,
@@ -151,7 +153,7 @@ struct Index {
 }
 
 impl Index {
-    /// Whether an event says that an object is gone.
+    /// Returns whether an event removes a known object.
     fn loses<K: Resource>(&self, event: &Event<Guarded<K>>) -> bool {
         match event {
             Event::Delete(object) => self.known.contains_key(&name_of(object)),
@@ -207,20 +209,20 @@ impl Index {
         let object = match object.0 {
             Ok(object) => object,
             Err(error) => {
-                // What was known of it stays: less harm comes of an old state than of none.
-                tracing::warn!(namespace = name.0, name = name.1, %error, "an object that cannot be read is left out");
+                // Keep the cached version, because a stale state does less harm than none.
+                tracing::warn!(namespace = name.0, name = name.1, %error, "skipping an object that cannot be parsed");
                 return;
             }
         };
         let Some(cluster) = cluster_of(&object) else {
-            // The label is gone that names its cluster.
+            // The object has lost its cluster label.
             if let Some(cluster) = self.known.remove(&name) {
                 sink(Change::Missing { name, cluster });
             }
             return;
         };
         let cluster = (name.0.clone(), cluster);
-        // An object whose cluster has changed is gone for the former one.
+        // An object that moved to another cluster is missing from the previous cluster.
         match self.known.insert(name.clone(), cluster.clone()) {
             Some(former) if former != cluster => sink(Change::Missing { name, cluster: former }),
             _ => {}
@@ -230,17 +232,17 @@ impl Index {
     }
 }
 
-/// Namespace and name of an object.
+/// Returns the namespace and name of an object.
 pub fn name_of<K: Resource>(object: &K) -> ObjectName {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 
-/// The resourceVersion of an object, as a number that rises with each write.
+/// Returns an object's resourceVersion as a number, which increases with every write.
 pub fn version_of<K: Resource>(object: &K) -> Option<u64> {
     object.meta().resource_version.as_deref()?.parse().ok()
 }
 
-/// Without what only the API server and kubectl need, which is most of an object.
+/// Removes the managed fields and kubectl's last-applied annotation, which make up most of an object.
 pub fn trim<K: Resource>(mut object: K) -> K {
     object.managed_fields_mut().clear();
     object.annotations_mut().remove(LAST_APPLIED);

@@ -1,4 +1,4 @@
-//! Which nodes a broker can run on, as far as the operator can tell. The scheduler has the last word. Pure.
+//! Estimates which nodes a broker can run on. The scheduler makes the final decision.
 
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, NodeSelectorTerm, NodeSpec, NodeStatus, PersistentVolume, Taint,
@@ -21,7 +21,7 @@ pub fn trim(node: Node) -> Node {
     }
 }
 
-/// Whether a node is up and takes pods with these options.
+/// Returns whether a node is ready and accepts pods with these options.
 pub fn takes(node: &Node, options: &PodOptions) -> bool {
     let spec = node.spec.clone().unwrap_or_default();
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -44,7 +44,7 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     is_key && is_effect && is_value
 }
 
-/// Whether a volume can be used on a node.
+/// Returns whether a volume's node affinity allows this node.
 pub fn reaches(node: &Node, volume: &PersistentVolume) -> bool {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref());
     let Some(required) = affinity.and_then(|affinity| affinity.required.as_ref()) else { return true };
@@ -66,7 +66,7 @@ fn is_met(requirement: &NodeSelectorRequirement, value: Option<&str>) -> bool {
         "NotIn" => !is_named(),
         "Exists" => value.is_some(),
         "DoesNotExist" => value.is_none(),
-        // Gt and Lt, which volumes do not use.
+        // Volumes do not use the remaining operators, Gt and Lt.
         _ => false,
     }
 }

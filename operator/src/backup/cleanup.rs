@@ -1,4 +1,5 @@
-//! The KafkaCluster was deleted: its copies go, and take along what brokers ran with.
+//! Deletes the backup Secrets of a deleted KafkaCluster, which lets Kubernetes garbage collect the brokers'
+//! objects.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
@@ -15,16 +16,17 @@ use crate::crds::Uids;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// Where a StatefulSet says whether its claims go with it.
+/// JSON pointer to the StatefulSet field that says whether its PVCs are deleted with it.
 const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
 
-/// Deletes the copies of a cluster that has no KafkaCluster, unless that is still to come.
+/// Deletes the backup Secrets of a cluster that has no KafkaCluster, unless the KafkaCluster is about to be
+/// restored.
 pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let found = match within(api.list_metadata(&selector(cluster))).await {
         Ok(found) => found.items,
-        // The right to Secrets lasts as long as there are copies.
+        // The operator has access to Secrets as long as backup Secrets exist, so there are none.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -32,11 +34,11 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
     let is_tied = handle.state().copies.owns_brokers(&uid);
-    // A restore brings Secrets before the KafkaCluster.
+    // A restore from a backup creates Secrets before the KafkaCluster.
     if !is_tied && !handle.state().copies.had_cluster {
         return Ok(());
     }
-    // Past every cache, for this takes the brokers away.
+    // Bypass the cache, because this deletion removes the brokers.
     let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
     let is_there = within(clusters.get_opt(cluster)).await?.is_some();
     let now = Uids::read(&context.client).await?;
@@ -48,17 +50,17 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     }
     let is_orphaned = was_orphaned(context, handle).await?;
     if is_orphaned {
-        tracing::info!(namespace, cluster, "the KafkaCluster was deleted alone: what it was made of stays");
-    } else {
         tracing::info!(
             namespace,
             cluster,
-            "the KafkaCluster was deleted: everything that it was made of goes"
+            "KafkaCluster was deleted with --cascade=orphan; keeping its objects"
         );
+    } else {
+        tracing::info!(namespace, cluster, "KafkaCluster was deleted; deleting its objects");
         let volumes_go = is_tied && do_volumes_go(handle);
         cluster_identity::settle_secrets(handle, context, volumes_go).await?;
     }
-    // The first goes last, and takes the right to Secrets along.
+    // Delete the first Secret last, because it owns the RoleBinding that grants access to Secrets.
     for secret in found.into_iter().rev() {
         context.may_write()?;
         let parameters = DeleteParams {
@@ -75,15 +77,16 @@ pub async fn drop_all(context: &Context, handle: &Handle) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether the KafkaCluster was deleted with `--cascade=orphan`. The object with its members tells, also to an operator that did not
-/// run then: it has no second owner, so every other deletion takes it along.
+/// Returns whether the KafkaCluster was deleted with `--cascade=orphan`. The membership object has no second
+/// owner, so any other deletion removes it. This also works if the operator was down during the deletion.
 async fn was_orphaned(context: &Context, handle: &Handle) -> Result<bool, Error> {
     let api: Api<KafkaPartitions> = Api::namespaced(context.client.clone(), &handle.name.0);
     let found = within(api.get_metadata_opt(&members::object_name(&handle.name.1))).await?;
     Ok(found.is_some_and(|found| found.owner_references().is_empty()))
 }
 
-/// Whether every claim goes with its StatefulSet. That counts, and not what the KafkaCluster said in its last moment.
+/// Returns whether every StatefulSet deletes its PVCs with it. The StatefulSets decide this, not the last
+/// spec of the KafkaCluster.
 fn do_volumes_go(handle: &Handle) -> bool {
     let state = handle.state();
     let mut sets = state.owned.iter().filter(|((plural, _), _)| plural == "statefulsets").peekable();

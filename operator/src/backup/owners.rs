@@ -1,5 +1,5 @@
-//! Ties what brokers run with to two owners: the KafkaCluster, and the first Secret with copies, which no end of a definition takes
-//! away.
+//! Gives the brokers' objects two owners: the KafkaCluster, and the first backup Secret, which survives
+//! deletion of the CRDs.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Secret;
@@ -17,17 +17,18 @@ use crate::secrets::Secrets;
 use crate::state::Handle;
 use crate::state::backup_ledger::{Name, Owned, Part};
 
-/// What is to be done about the owners of an object.
+/// The change to make to an object's owners.
 enum Step {
-    /// It is to have that owner, and the copies beside it.
+    /// Set this owner, plus the first backup Secret.
     Tie(OwnerReference),
-    /// It is to have that owner alone.
+    /// Set only this owner.
     Adopt(OwnerReference),
-    /// It is the Secret of a KafkaUser that is gone.
+    /// Delete the object, which is the Secret of a deleted KafkaUser.
     Delete,
 }
 
-/// Gives every object the owners that it lacks: also where the KafkaCluster was made anew, or everything was restored.
+/// Adds missing owner references to all objects of a cluster, including after the KafkaCluster was re-created
+/// or restored.
 pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> Result<(), Error> {
     let mut result = Ok(());
     for ((plural, name), step) in untied(context, handle, first) {
@@ -49,7 +50,7 @@ pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> 
                 }
             }
             Err(Error::NotFound) => {}
-            // A Lease changes each second: the other objects do not wait for it.
+            // A Lease changes every second, so conflicts are common. Continue with the other objects.
             Err(Error::Conflict) => result = Err(Error::Conflict),
             Err(error) => return Err(error),
         }
@@ -57,7 +58,7 @@ pub async fn tie(context: &Context, handle: &Handle, first: &OwnerReference) -> 
     result
 }
 
-/// Deletes the Secret of a KafkaUser that is gone.
+/// Deletes the Secret of a KafkaUser that no longer exists.
 async fn delete_users_secret(context: &Context, handle: &Handle, name: &str) -> Result<(), Error> {
     let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &handle.name.0);
     if within(users.get_opt(name)).await?.is_some() {
@@ -66,7 +67,7 @@ async fn delete_users_secret(context: &Context, handle: &Handle, name: &str) -> 
     Secrets::new(context, &handle.name.0).delete(name, None).await
 }
 
-/// Objects that lack an owner, or are to go.
+/// Returns the objects that lack an owner or must be deleted.
 fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Name, Step)> {
     let state = handle.state();
     let knows_users = *context.users_synced.borrow();
@@ -84,10 +85,10 @@ fn untied(context: &Context, handle: &Handle, first: &OwnerReference) -> Vec<(Na
             Part::Lasting | Part::Ordinary => (!has(&main) || !has(first)).then(|| Step::Tie(main.clone())),
             Part::Members => (!has(&main)).then(|| Step::Adopt(main.clone())),
             Part::Users if !knows_users => None,
-            // A user adopts its Secret itself, once it has looked at the content.
+            // The user reconciler adopts the Secret after it has checked the content.
             Part::Users => match state.users.get(&name.1).and_then(|user| user.controller_owner_ref(&())) {
                 Some(user) => (has(&user) && !has(first)).then_some(Step::Tie(user)),
-                // Kubernetes deletes it by itself where it has no second owner.
+                // Without a second owner, Kubernetes garbage collects it.
                 None => has(first).then_some(Step::Delete),
             },
         };

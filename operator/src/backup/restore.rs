@@ -1,4 +1,4 @@
-//! Makes objects again whose definitions were deleted, once those are back.
+//! Re-creates custom resources from the backup Secrets after their CRDs were deleted and installed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,15 +22,15 @@ use crate::secrets::text;
 use crate::state::cluster_label;
 use crate::watch::ObjectName;
 
-/// Wait after something failed.
+/// Delay after a failure.
 const RECREATE_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Wait for a definition that is missing.
+/// Delay between checks for a missing CRD.
 const MISSING: Duration = Duration::from_secs(1);
-/// Objects that are made at once.
+/// Maximum number of resources created concurrently.
 const CONCURRENT_RECREATIONS: usize = 16;
 
-/// Lets this replica work, once it has `held` the Lease, as soon as everything is there that it is to look after: what is
-/// missing must not count as deleted.
+/// Sets `leader` once this replica has `held` the Lease and all resources are re-created. Until then,
+/// reconcilers would treat missing resources as deleted.
 pub async fn lead_once_all_is_back(
     client: Client,
     scope: Scope,
@@ -57,12 +57,12 @@ async fn bring_all_back(client: &Client, scope: &Scope) {
         match recreate_in_all_clusters(client, scope).await {
             Ok(()) => return,
             Err(Error::Refused(reason)) => {
-                tracing::warn!(reason, "objects whose definitions were deleted are not made again");
+                tracing::warn!(reason, "cannot re-create resources that were deleted with their CRDs");
                 return;
             }
             Err(Error::NotFound) => sleep(MISSING).await,
             Err(error) => {
-                tracing::warn!(%error, "it is not known yet whether objects are to be made again");
+                tracing::warn!(%error, "cannot check whether resources must be re-created from the backup Secrets; retrying");
                 sleep(RECREATE_RETRY_DELAY).await;
             }
         }
@@ -71,8 +71,8 @@ async fn bring_all_back(client: &Client, scope: &Scope) {
 
 async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
     let uids = Uids::read(client).await?;
-    // What brokers run in tells where clusters are: the operator sees Secrets in their namespaces alone. It comes from the cache of
-    // the API server, for elections wait for this.
+    // Find clusters by their StatefulSets, because the operator can only read Secrets in namespaces with a
+    // cluster. Use the API server's cache, because elections wait for this list.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
     let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {
@@ -89,7 +89,8 @@ async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), 
     stream::iter(looks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
-/// `owners`: the uids of those that own the cluster's StatefulSets.
+/// Re-creates a cluster's resources if their CRDs were replaced. `owners` holds the owner UIDs of its
+/// StatefulSets.
 async fn recreate_if_definitions_ended(
     client: &Client,
     (namespace, cluster): &ObjectName,
@@ -105,13 +106,15 @@ async fn recreate_if_definitions_ended(
                 namespace,
                 cluster,
                 reason,
-                "its objects are not made again if their definitions were deleted"
+                "cannot read the backup Secret; resources that were deleted with their CRDs will not be \
+                 re-created"
             );
             return Ok(());
         }
         Err(error) => return Err(error),
     };
-    // Restored copies own nothing, and note the definitions of another time or place: the restore brings the objects itself.
+    // Backup Secrets that were themselves restored own nothing and record outdated or foreign CRD UIDs. In
+    // that case the restore tool brings back the resources.
     let is_tied = first.uid().is_some_and(|uid| owners.contains(&uid));
     match is_tied && noted(first.annotations()).is_some_and(|noted| noted.ended_by(uids).next().is_some()) {
         true => bring_back(client, namespace, cluster, uids).await,
@@ -119,7 +122,7 @@ async fn recreate_if_definitions_ended(
     }
 }
 
-/// Makes the objects of one cluster again that went with their definitions.
+/// Re-creates the resources of one cluster that were deleted with their CRDs.
 async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let secrets = within(api.list(&selector(cluster))).await?.items;
@@ -135,7 +138,13 @@ async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids
             keys.filter_map(|key| text(secret, key))
         });
         let copies: Vec<String> = copies.collect();
-        tracing::info!(namespace, cluster, resource = plural, count = copies.len(), "making objects again");
+        tracing::info!(
+            namespace,
+            cluster,
+            resource = plural,
+            count = copies.len(),
+            "re-creating resources from the backup Secrets"
+        );
         let made = stream::iter(copies).map(|copy| create_from_copy(client, namespace, copy));
         made.buffer_unordered(CONCURRENT_RECREATIONS).try_collect::<()>().await?;
     }
@@ -145,7 +154,7 @@ async fn bring_back(client: &Client, namespace: &str, cluster: &str, uids: &Uids
     Ok(())
 }
 
-/// Makes one object, unless its user was quicker.
+/// Creates one resource, unless a user has already re-created it.
 async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Result<(), Error> {
     let object: DynamicObject = serde_json::from_str(&copy)?;
     let (name, kind) =
@@ -160,12 +169,18 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
         Ok(_) | Err(Error::Conflict) => {}
         Err(Error::Terminating) => return Ok(()),
         Err(Error::Refused(reason)) => {
-            tracing::warn!(namespace, kind, name, reason, "an object is not made again");
+            tracing::warn!(
+                namespace,
+                kind,
+                name,
+                reason,
+                "cannot re-create a resource from the backup Secrets"
+            );
             return Ok(());
         }
         Err(error) => return Err(error),
     }
-    // Git may still hold requests that were carried out for the former object.
+    // Restore the list of handled requests, because a GitOps tool may apply their annotations again.
     if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         within(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status })))).await?;
@@ -173,7 +188,7 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
     Ok(())
 }
 
-/// A KafkaTopic that its user has made again is the same topic, unless it names another id.
+/// Gives a KafkaTopic that a user re-created its previous topic id, unless it already specifies an id.
 async fn give_id(client: &Client, namespace: &str, name: &str, id: Option<&String>) -> Result<(), Error> {
     let api: Api<KafkaTopic> = Api::namespaced(client.clone(), namespace);
     let (Some(found), Some(id)) = (within(api.get_opt(name)).await?, id) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Writes copies.
+//! Writes the backup Secrets.
 
 use std::collections::BTreeMap;
 
@@ -21,40 +21,40 @@ use crate::state::Handle;
 use crate::state::backup_format::{key, of_topic, of_user};
 use crate::state::backup_ledger::Changes;
 
-/// What the Secrets are for: their label.
+/// Component label of the backup Secrets.
 const COMPONENT: &str = "copies";
-/// Annotation of the first Secret: the uids of the definitions that the copied objects had, as JSON.
+/// Annotation of the first backup Secret: the UIDs of the CRDs at the time of the backup, as JSON.
 const DEFINITIONS: &str = "milena.dev/definitions";
-/// Objects of one page of a list.
+/// Page size of lists.
 const PAGE: u32 = 500;
 
-/// The definitions that copied objects had.
+/// Reads the CRD UIDs from the annotations of the first backup Secret.
 pub fn noted(annotations: &BTreeMap<String, String>) -> Option<Uids> {
     serde_json::from_str(annotations.get(DEFINITIONS)?).ok()
 }
 
-/// The annotation that notes them.
+/// Returns the annotation that records the CRD UIDs.
 pub fn note(uids: &Uids) -> Result<BTreeMap<String, String>, Error> {
     Ok([(DEFINITIONS.to_owned(), serde_json::to_string(uids)?)].into())
 }
 
-/// The Secret of that number.
+/// Returns the name of the backup Secret with this number.
 pub fn secret_name(cluster: &str, number: u32) -> String {
     if number == 0 { format!("{cluster}-copies") } else { format!("{cluster}-copies-{number}") }
 }
 
-/// The number of a Secret of copies.
+/// Returns the number in the name of a backup Secret.
 pub fn number_of(cluster: &str, name: &str) -> Option<u32> {
     let rest = name.strip_prefix(cluster)?.strip_prefix("-copies")?;
     if rest.is_empty() { Some(0) } else { rest.strip_prefix('-')?.parse().ok() }
 }
 
-/// The labels by which the Secrets of one cluster are found.
+/// Returns the label selector for the backup Secrets of one cluster.
 pub fn selector(cluster: &str) -> ListParams {
     ListParams::default().labels(&format!("{}={cluster},{}={COMPONENT}", names::CLUSTER, names::COMPONENT))
 }
 
-/// Writes what has changed.
+/// Writes all pending changes to the backup Secrets.
 pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &handle.name.0);
     let owned_by =
@@ -70,11 +70,12 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().copies.close())?;
     }
-    // Copies that own nothing are new, or were restored: definitions that they note may be those of another Kubernetes cluster.
+    // Backup Secrets that own nothing are new or restored. Their CRD UIDs may come from another Kubernetes
+    // cluster.
     let is_tied = handle.state().copies.owns_brokers(&first.uid);
     if !is_tied || handle.state().copies.has_due() {
         let now = Uids::read(&context.client).await?;
-        // What was found missing may have gone with its definition: no copy follows it.
+        // A missing resource may have been deleted with its CRD, so its copy must not be removed.
         if is_tied && noted.ended_by(&now).next().is_some() {
             return Err(Error::Conflict);
         }
@@ -97,7 +98,8 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
     tie(context, handle, &first).await
 }
 
-/// The first Secret as an owner, and the definitions that it notes. It is made if there is none.
+/// Returns an owner reference to the first backup Secret and the CRD UIDs that it records. Creates the Secret
+/// if necessary.
 async fn first_secret(
     context: &Context,
     handle: &Handle,
@@ -132,7 +134,7 @@ async fn first_secret(
 
 fn empty(handle: &Handle, number: u32) -> Secret {
     let (namespace, cluster) = &handle.name;
-    // It has no owner: with the label of an instance, Argo CD would prune it.
+    // Omit the instance label: Argo CD would prune a Secret that has it and no owner.
     let labels = [
         (names::CLUSTER, cluster.as_str()),
         (names::COMPONENT, COMPONENT),
@@ -179,7 +181,7 @@ async fn write_one(
     Ok(())
 }
 
-/// Reads which copies are there, and notes every object that differs from its copy.
+/// Reads the existing copies, and queues a write for every resource that differs from its copy.
 async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(), Error> {
     let mut there = Vec::new();
     for secret in within(api.list(&selector(&handle.name.1))).await? {
@@ -187,7 +189,7 @@ async fn open(context: &Context, handle: &Handle, api: &Api<Secret>) -> Result<(
         let keys = secret.data.iter().flat_map(BTreeMap::keys);
         there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
     }
-    // From now on changes are noted; what was there before is looked at once.
+    // The ledger tracks changes from now on. Resources that already exist are listed once.
     handle.state().copies.open(there);
     let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE));
     let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);

@@ -1,4 +1,4 @@
-//! What a broker says of itself in its Lease.
+//! Parses a broker's Lease.
 
 use std::time::Duration;
 
@@ -9,65 +9,68 @@ use milena_controller::broker::{Broker, Liveness};
 use milena_crds::names;
 use milena_internal::{Endpoint, PublicKey, read_operator};
 
-/// A Lease that says nothing of its duration lasts so long.
+/// Duration of a Lease that does not specify a duration.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3);
-/// From this version on brokers can say which topics lie in their log directories.
+/// First internal protocol version in which brokers can list the topics in their log directories.
 const LISTS_TOPICS: u32 = 2;
-/// From this version on they keep the logs of deleted topics out of the way.
+/// First version in which brokers keep the logs of soft-deleted topics.
 const KEEPS_DELETED: u32 = 3;
-/// From this version on they can say how full their disks are and how much traffic they have.
+/// First version in which brokers report disk usage and traffic.
 const TELLS_USAGE: u32 = 4;
-/// From this version on they follow KafkaMirrors.
+/// First version in which brokers support KafkaMirrors.
 const FOLLOWS_MIRRORS: u32 = 5;
-/// From this version on they have a schema registry.
+/// First version in which brokers have a schema registry.
 const ANSWERS_SCHEMAS: u32 = 6;
 
-/// A Lease as it was read.
+/// A parsed Lease.
 #[derive(Clone, Debug)]
 pub struct Said {
-    /// All that is news where it changes.
+    /// The fields whose changes require a reconcile.
     pub facts: Facts,
     /// The Lease's resourceVersion.
     pub version: String,
-    /// How long it lasts, and what changes at each renewal.
+    /// Lease duration.
     pub duration: Duration,
+    /// The renew time, which changes with every renewal.
     pub stamp: String,
-    /// What replicas that are being added lack of what the broker leads. It changes with each renewal and is no news.
+    /// Bytes that new replicas still have to copy from this broker. It changes with every renewal and
+    /// triggers no reconcile.
     pub to_send: i64,
 }
 
-/// What a broker says of itself.
+/// The state that a broker publishes in its Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub epoch: i64,
     pub broker: Broker,
-    /// What the operator wrote of the zone.
+    /// The zone that the operator wrote.
     pub zone: Option<String>,
     pub pod_ip: Option<String>,
-    /// Where the operator reaches it, and by which key it knows it; none: it runs the first release.
+    /// Internal port and public key. None for brokers of the first release.
     pub internal: Option<Endpoint>,
-    /// It passes the operator's requests to its schema registry.
+    /// Whether the broker forwards the operator's requests to its schema registry.
     pub answers_schemas: bool,
-    /// The key by which it knows the operator.
+    /// The operator key that the broker trusts.
     pub operator: Option<PublicKey>,
-    /// The version of Milena.
+    /// Milena version.
     pub version: Option<String>,
-    /// How it fares with its bucket.
+    /// Object storage status.
     pub object_storage: Option<String>,
-    /// When this process took the Lease, by the clock of its node.
+    /// When this process acquired the Lease, by its node's clock.
     pub acquired: Option<Timestamp>,
-    /// It was not given back.
+    /// Whether the Lease has a holder.
     pub is_held: bool,
-    /// The Lease says already that its process is believed to be gone.
+    /// Whether the Lease already marks this process as dead.
     pub is_marked: bool,
 }
 
-/// A broker's Lease. `None`: it is none, or not filled in yet.
+/// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
 pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
     let id = names::broker_of_lease(cluster, lease.metadata.name.as_deref()?)?;
     let spec = lease.spec.as_ref()?;
     let note = |name: &str| lease.annotations().get(name).filter(|text| !text.is_empty());
-    // One that was restored from another namespace tells of a broker there, which may still run.
+    // A Lease restored from another namespace describes a broker in that namespace, which may still be
+    // running.
     let namespace = note(names::ENDPOINT).and_then(|host| host.split_once(".svc:")?.0.rsplit('.').next());
     if namespace.zip(lease.metadata.namespace.as_deref()).is_some_and(|(named, own)| named != own) {
         return None;
@@ -75,7 +78,8 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, Said)> {
     let life = spec.lease_transitions?;
     let epoch = i64::from(life);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, life));
-    // Where a broker of the first release has taken over, which says nothing of that, it is of a former life.
+    // A broker of the first release does not write this annotation, so it would be left over from an earlier
+    // incarnation.
     let understands = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
     let understands = understands.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
     let broker = Broker {

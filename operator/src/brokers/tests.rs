@@ -1,4 +1,4 @@
-//! Which brokers live, from Leases, pods and connections.
+//! Tests of broker liveness based on Leases, pods and connections.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn liveness(brokers: &Brokers, broker: i32, now: Duration) -> Liveness {
     brokers.judge(now).get(&broker).map_or(Liveness::Dead, |broker| broker.liveness)
 }
 
-/// One broker that renews.
+/// Returns one broker that has just renewed its Lease.
 fn running() -> Brokers {
     let mut brokers = Brokers::default();
     assert!(brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO));
@@ -68,7 +68,10 @@ fn renewals_are_no_news() {
     for second in 1..10 {
         assert!(!brokers.apply_lease("demo", &lease(0, 1, second), true, SECOND * second));
     }
-    assert!(brokers.apply_lease("demo", &lease(0, 2, 10), true, SECOND * 10), "a new life is");
+    assert!(
+        brokers.apply_lease("demo", &lease(0, 2, 10), true, SECOND * 10),
+        "a new incarnation is a change"
+    );
     let mut draining = lease(0, 2, 11);
     draining
         .metadata
@@ -85,7 +88,10 @@ fn what_a_list_shows_may_be_old() {
     let mut brokers = Brokers::default();
     brokers.apply_lease("demo", &lease(0, 1, 0), false, Duration::ZERO);
     assert_eq!(liveness(&brokers, 0, Duration::ZERO), Liveness::Unknown);
-    assert!(brokers.apply_lease("demo", &lease(0, 1, 1), true, SECOND), "it is renewed: that is news");
+    assert!(
+        brokers.apply_lease("demo", &lease(0, 1, 1), true, SECOND),
+        "the first observed renewal is a change"
+    );
     assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Alive);
 }
 
@@ -124,11 +130,11 @@ fn a_lease_that_another_hand_gives_back_or_deletes_decides_nothing() {
         let mut brokers = running();
         let connection = brokers.connected().hold(0);
         assert!(change(&mut brokers));
-        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Unknown, "its process is there");
+        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Unknown, "the process is still connected");
         assert!(brokers.next_expiry(SECOND).is_some());
         drop(connection);
-        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "it has hung up");
-        // Nobody puts the Lease right.
+        assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "the process has disconnected");
+        // Nobody repairs the Lease.
         let _connection = brokers.connected().hold(0);
         assert_eq!(liveness(&brokers, 0, SECOND * 4), Liveness::Dead);
     }
@@ -153,13 +159,16 @@ fn a_container_that_ended_took_its_process_with_it() {
         let mut brokers = running();
         assert_eq!(brokers.apply_pod("demo", &pod(0, terminated(finished)), SECOND), dead, "{finished}");
         assert_eq!(liveness(&brokers, 0, SECOND) == Liveness::Dead, dead);
-        // The next life has nothing to do with it.
+        // The next incarnation is not affected.
         brokers.apply_lease("demo", &lease(0, 2, 2), true, SECOND);
         assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Alive);
     }
     let mut brokers = running();
     assert!(!brokers.apply_pod("demo", &pod(0, json!({ "running": {} })), SECOND));
-    assert!(!brokers.apply_pod("demo", &pod(7, terminated("2026-01-01T00:00:12Z")), SECOND), "a stranger");
+    assert!(
+        !brokers.apply_pod("demo", &pod(7, terminated("2026-01-01T00:00:12Z")), SECOND),
+        "unknown broker"
+    );
     assert!(brokers.remove_pod("demo", "demo-0", SECOND));
 }
 
@@ -169,11 +178,11 @@ fn services_lead_to_pods_that_stay() {
     let (stays, mut goes) = (pod(0, json!({ "running": {} })), pod(0, json!({ "running": {} })));
     assert!(!brokers.apply_pod("demo", &stays, SECOND));
     goes.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
-    assert!(brokers.apply_pod("demo", &goes, SECOND), "its label is to go");
+    assert!(brokers.apply_pod("demo", &goes, SECOND), "the label must be removed");
     goes.metadata.labels = None;
-    assert!(!brokers.apply_pod("demo", &goes, SECOND), "it has gone");
+    assert!(!brokers.apply_pod("demo", &goes, SECOND), "the label is already removed");
     goes.metadata.deletion_timestamp = None;
-    assert!(brokers.apply_pod("demo", &goes, SECOND), "a pod of an older operator gets it");
+    assert!(brokers.apply_pod("demo", &goes, SECOND), "a pod created by an older operator needs the label");
 }
 
 #[test]
@@ -210,12 +219,12 @@ fn a_lease_that_names_partitions_is_news_and_is_believed() {
         .annotations
         .get_or_insert_default()
         .insert("milena.dev/offline-partitions".into(), text.into());
-    assert!(brokers.apply_lease("demo", &troubled, true, SECOND), "no renewal alone");
+    assert!(brokers.apply_lease("demo", &troubled, true, SECOND), "more than a renewal");
     let offline = brokers.judge(SECOND)[&0].offline.clone();
     assert_eq!(offline.to_string(), text);
     assert_eq!(brokers.troubled().into_iter().collect::<Vec<_>>(), [(0, offline)]);
     assert!(brokers.apply_lease("demo", &lease(0, 1, 2), true, 2 * SECOND));
-    assert!(brokers.troubled().is_empty(), "mended");
+    assert!(brokers.troubled().is_empty(), "repaired");
 }
 
 #[test]
@@ -228,9 +237,9 @@ fn a_dead_broker_is_marked_once_and_again_in_another_life() {
     let mut noted = lease(0, 1, 0);
     noted.metadata.annotations.get_or_insert_default().insert("milena.dev/believed-dead".into(), "1".into());
     brokers.apply_lease("demo", &noted, true, SECOND);
-    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "a note is no renewal");
+    assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead, "an annotation is not a renewal");
     assert!(brokers.unmarked(SECOND).is_empty());
-    // The next life has the note of the last one for a moment.
+    // The next incarnation briefly keeps the annotation of the previous incarnation.
     let mut next = lease(0, 2, 1);
     next.metadata.annotations.clone_from(&noted.metadata.annotations);
     brokers.apply_lease("demo", &next, true, SECOND);
@@ -245,7 +254,7 @@ fn a_broker_that_left_in_order_is_not_marked() {
     released.spec.as_mut().unwrap().holder_identity = None;
     brokers.apply_lease("demo", &released, true, SECOND);
     assert_eq!(liveness(&brokers, 0, SECOND), Liveness::Dead);
-    assert!(brokers.unmarked(SECOND).is_empty(), "the Lease says so itself");
+    assert!(brokers.unmarked(SECOND).is_empty(), "the Lease is already released");
 }
 
 #[test]
@@ -253,12 +262,12 @@ fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
     let mut brokers = Brokers::default();
     let mut placed = pod(0, json!({ "running": {} }));
     placed.spec.get_or_insert_default().node_name = Some("north-1".to_owned());
-    assert!(brokers.apply_pod("demo", &placed, Duration::ZERO), "its zone is to be read");
+    assert!(brokers.apply_pod("demo", &placed, Duration::ZERO), "the node's zone must be read");
     assert!(!brokers.apply_pod("demo", &placed, Duration::ZERO));
     brokers.apply_zone("north-1".to_owned(), Some("north".to_owned()));
     brokers.apply_lease("demo", &lease(0, 1, 0), true, Duration::ZERO);
     assert_eq!(brokers.judge(Duration::ZERO)[&0].rack.as_deref(), Some("north"));
-    assert_eq!(brokers.unzoned().len(), 1, "others are to know");
+    assert_eq!(brokers.unzoned().len(), 1, "the zone must be written to the Lease");
 
     let noted = |name: &str, zone: &str| {
         let mut lease = lease(0, 1, 1);
@@ -271,7 +280,7 @@ fn a_broker_that_does_not_know_its_rack_is_in_the_zone_of_its_node() {
     brokers.apply_lease("demo", &noted("milena.dev/zone", "north"), true, SECOND);
     assert_eq!(brokers.unzoned(), vec![]);
     brokers.apply_lease("demo", &noted("milena.dev/rack", "east"), true, SECOND);
-    assert_eq!(brokers.unzoned(), vec![], "it knows better");
+    assert_eq!(brokers.unzoned(), vec![], "the broker's own rack takes precedence");
     assert_eq!(brokers.judge(SECOND)[&0].rack.as_deref(), Some("east"));
 }
 
@@ -304,7 +313,7 @@ fn a_broker_is_in_the_zone_of_the_node_that_it_runs_on_now() {
         pod
     };
     let rack = |brokers: &Brokers| brokers.judge(Duration::ZERO)[&0].rack.clone();
-    assert!(!brokers.apply_pod("demo", &on(None), Duration::ZERO), "not placed yet");
+    assert!(!brokers.apply_pod("demo", &on(None), Duration::ZERO), "not scheduled yet");
     assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
     assert!(!brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
     assert_eq!((rack(&brokers), brokers.unread_nodes()), (None, vec!["a".to_owned()]));
@@ -316,7 +325,7 @@ fn a_broker_is_in_the_zone_of_the_node_that_it_runs_on_now() {
     assert_eq!(
         (rack(&brokers), brokers.unread_nodes()),
         (None, vec![]),
-        "a node in no zone is not asked again"
+        "a node without a zone is not read again"
     );
     brokers.remove_pod("demo", "demo-0", Duration::ZERO);
     assert!(brokers.apply_pod("demo", &on(Some("a")), Duration::ZERO));
@@ -336,15 +345,15 @@ fn a_broker_is_told_the_operators_key_once_in_each_life() {
         lease
     };
     brokers.apply_lease("demo", &told(1, other, 1), true, SECOND);
-    assert_eq!(brokers.untold(mine), untold(0, 1), "another operator worked before");
+    assert_eq!(brokers.untold(mine), untold(0, 1), "another replica was the leader before");
     assert!(brokers.apply_lease("demo", &told(1, mine, 1), true, SECOND));
     assert_eq!(brokers.untold(mine), []);
     brokers.apply_lease("demo", &told(2, mine, 1), true, SECOND);
-    assert_eq!(brokers.untold(mine), untold(0, 2), "it has started anew");
+    assert_eq!(brokers.untold(mine), untold(0, 2), "the broker has restarted");
     let mut released = lease(0, 2, 2);
     released.spec.as_mut().unwrap().holder_identity = None;
     brokers.apply_lease("demo", &released, true, SECOND);
-    assert_eq!(brokers.untold(mine), [], "there is nobody to tell");
+    assert_eq!(brokers.untold(mine), [], "the broker has stopped");
 }
 
 #[test]
@@ -357,7 +366,7 @@ fn a_broker_without_a_key_is_reached_at_the_clients_port() {
     newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), note);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9091");
-    // One of the first release takes over, and leaves what it does not know.
+    // A broker of the first release takes over and leaves unknown annotations in place.
     newer.spec.as_mut().unwrap().lease_transitions = Some(3);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9092");
@@ -383,7 +392,7 @@ fn a_late_answer_brings_back_neither_a_former_life_nor_a_deleted_lease() {
     assert!(epochs(&brokers).is_empty());
 }
 
-/// The object that names these members.
+/// Returns a membership object with these annotations.
 fn members(annotations: &[(&str, &str)]) -> KafkaPartitions {
     let annotations: BTreeMap<_, _> = annotations.iter().copied().collect();
     let metadata = json!({ "name": "demo-members", "annotations": annotations });
@@ -421,11 +430,11 @@ fn a_lease_does_not_say_where_a_known_broker_is_nor_its_key() {
         "an upgrade has just begun"
     );
     brokers.set_members_known(true);
-    assert_eq!(process(&brokers), (None, None), "only its Lease knows it");
+    assert_eq!(process(&brokers), (None, None), "the broker is not registered");
     let registration = format!("epoch=1 address=10.0.0.5 port=9091 key={own}");
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", &registration)])));
     assert_eq!(process(&brokers), (Some("10.0.0.5:9091".to_owned()), Some(own)));
-    // One of the first release.
+    // A broker of the first release.
     brokers.apply_members(Some(&members(&[("milena.dev/broker-0", "epoch=1 address=10.0.0.5")])));
     assert_eq!(process(&brokers), (Some("10.0.0.5:9092".to_owned()), None));
 }
@@ -461,7 +470,7 @@ fn a_broker_is_to_prove_its_key_where_it_is_known_by_another() {
     let mut brokers = Brokers::default();
     brokers.apply_lease("demo", &said(1, Some(&key)), true, SECOND);
     assert_eq!(brokers.missing(operator, &[0].into()).unproven, [], "no pod runs");
-    assert!(brokers.apply_pod("demo", &runs_at("10.0.0.5"), SECOND), "its address is news");
+    assert!(brokers.apply_pod("demo", &runs_at("10.0.0.5"), SECOND), "the new address is a change");
     let unproven =
         |epoch, port| vec![Unproven { broker: 0, epoch, address: "10.0.0.5".parse().unwrap(), port }];
     let missing = brokers.missing(operator, &[0].into());

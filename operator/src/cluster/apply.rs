@@ -1,4 +1,5 @@
-//! Step four: server-side apply of what is missing or different, and deletion of what is no longer wanted.
+//! Step 4: applies missing or changed objects with server-side apply, and prunes objects that are no longer
+//! needed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,11 +21,11 @@ use crate::error::Error;
 use crate::ownership::{self, Claim};
 use crate::state::{Handle, OwnedName};
 
-/// Why the cluster's objects are not as they should be.
+/// Why the cluster's objects could not be applied.
 pub enum Problem {
-    /// Something that only the user can change; trying again is of no use.
+    /// A problem that only the user can fix. Retrying does not help.
     Spec(Invalid),
-    /// Something that may be over when it is tried again.
+    /// An error that may be transient.
     Error(Error),
 }
 
@@ -34,7 +35,7 @@ impl<E: Into<Error>> From<E> for Problem {
     }
 }
 
-/// What the status says when the API server refuses an object.
+/// Converts an API server error into a reason and message for the status.
 pub fn refusal(error: &Error) -> Option<Invalid> {
     match error {
         Error::Refused(message) => Some(Invalid { reason: "Refused", message: message.clone() }),
@@ -43,8 +44,8 @@ pub fn refusal(error: &Error) -> Option<Invalid> {
     }
 }
 
-/// Applies what differs, in order, then deletes what is no longer wanted. One who `is_blind`, for it may not read Secrets, does not
-/// know what that is.
+/// Applies the objects that differ, in order, then prunes the rest. If `is_blind`, the operator cannot read
+/// Secrets, so `desired` is incomplete and nothing is pruned.
 pub async fn apply(
     handle: &Handle,
     context: &Context,
@@ -95,7 +96,7 @@ async fn put(
     let api: Api<DynamicObject> =
         Api::namespaced_with(context.client.clone(), &cluster.namespace, &desired.resource);
     let name = desired.object.name_any();
-    // What has the name but not the label may be another program's.
+    // An object with this name but without the label is not in the cache, and may belong to someone else.
     let present = match live {
         Some(live) => Some(live.clone()),
         None => within(api.get_opt(&name)).await?,
@@ -115,7 +116,8 @@ async fn put(
             kind = desired.resource.kind,
             name,
             reason,
-            "the operator may not make an object as it should be, and makes it with less; upgrade the operator's roles"
+            "no permission to apply the object in full; applying a reduced version. Upgrade the operator's \
+             RBAC roles"
         );
         answer = within(api.patch(&name, &parameters, &Patch::Apply(otherwise))).await;
     }
@@ -124,7 +126,8 @@ async fn put(
     Ok(got)
 }
 
-/// Adopts an object that was restored or left behind; never one of another program, nor one that is about to go.
+/// Checks that an existing object belongs to the cluster, and adopts it if it was restored or orphaned.
+/// Foreign and terminating objects are never adopted.
 async fn belongs(
     context: &Context,
     present: &DynamicObject,
@@ -149,7 +152,7 @@ async fn belongs(
     Err(Problem::Spec(Invalid { reason: "NameTaken", message }))
 }
 
-/// Deletes objects of this cluster that are no longer wanted.
+/// Deletes the cluster's objects that are no longer needed.
 async fn prune(
     handle: &Handle,
     context: &Context,
@@ -176,12 +179,12 @@ async fn prune(
     Ok(())
 }
 
-/// Tells the user what was put back.
+/// Publishes an Event about an object whose drift was reverted.
 async fn tell_put_back(context: &Context, observed: &Observed, object: &DynamicObject, reason: Reason) {
     let kind = object.types.as_ref().map_or("object", |types| types.kind.as_str());
-    let what = if reason == Reason::Absent { "missing" } else { "changed by another program or by hand" };
-    let note = format!("The {kind} {} was {what}; it is put back", object.name_any());
-    // Events of one reason and action count as one, with the first one's note.
+    let what = if reason == Reason::Absent { "deleted" } else { "modified outside the operator" };
+    let note = format!("The {kind} {} was {what} and has been restored", object.name_any());
+    // Events with the same reason and action are merged into a series that keeps the first message.
     let action = format!("Apply{kind}");
     context.tell(&observed.cluster.object_ref(&()), EventType::Warning, "PutBack", &action, note).await;
 }

@@ -1,4 +1,4 @@
-//! Step three: the objects that a KafkaCluster is made of. Pure.
+//! Step 3: builds the desired Kubernetes objects of a KafkaCluster. Does no I/O.
 
 mod config;
 mod external_access;
@@ -29,7 +29,7 @@ pub use pod::{IMAGE, NODE, is_log_volume, template};
 pub use pod_extensions::check_additions;
 pub use rbac::account_name;
 
-/// Kinds of objects that a KafkaCluster owns, in the order in which they are applied: what others need comes first.
+/// Returns the kinds that a KafkaCluster owns, in apply order: dependencies come first.
 pub fn kinds() -> [ApiResource; 7] {
     use k8s_openapi::api::{apps::v1 as apps, core::v1 as core, policy::v1 as policy, rbac::v1 as rbac};
     [
@@ -43,27 +43,28 @@ pub fn kinds() -> [ApiResource; 7] {
     ]
 }
 
-/// Kinds of objects that a KafkaCluster owns only where clients come from outside. An operator that may not read them looks after
-/// all others.
+/// Returns the kinds that a KafkaCluster only owns if it has external listeners. The operator also works
+/// without permission to read them.
 pub fn outside_kinds() -> [ApiResource; 1] {
     [ApiResource::erase::<k8s_openapi::api::discovery::v1::EndpointSlice>(&())]
 }
 
-/// An object as it should be.
+/// The desired state of one object.
 #[derive(Clone, Debug)]
 pub struct Desired {
-    /// Its kind.
+    /// The kind of the object.
     pub resource: ApiResource,
-    /// Its content, as it is sent.
+    /// The object as it is sent to the API server.
     pub object: DynamicObject,
-    /// What is better than nothing where the API server does not let the operator make the object so.
+    /// A reduced version to apply if the API server rejects `object`.
     pub otherwise: Option<DynamicObject>,
 }
 
-/// Every object of the cluster, in the order in which they are applied; partitions can spare the brokers that are `evictable`.
+/// Builds all objects of the cluster, in apply order. `evictable` says which brokers the partitions can
+/// currently do without.
 ///
 /// # Errors
-/// When an object cannot be written as JSON.
+/// Fails if an object cannot be serialized.
 pub fn build(
     cluster: &Resolved,
     evictable: Evictable,
@@ -115,8 +116,8 @@ where
     Ok(Desired { resource: ApiResource::erase::<K>(&()), object, otherwise: None })
 }
 
-/// The objects by which clients are served who come by listeners: the certificate that they trust, and how those from outside get
-/// to the brokers.
+/// Builds the objects for `spec.listeners`: the ConfigMap with the CA certificate, and the Services and
+/// EndpointSlices for external clients.
 fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, serde_json::Error> {
     let mut all = Vec::new();
     if let Some(certificates) = &served.authority {
@@ -133,22 +134,23 @@ fn for_listeners(cluster: &Resolved, served: &Prepared) -> Result<Vec<Desired>, 
     Ok(all)
 }
 
-/// The label of a pool's StatefulSet, pods and claims.
+/// Returns the label of a pool's StatefulSet, pods and PVCs.
 fn pool_label(pool: &Pool) -> Option<(String, String)> {
     pool.name.clone().map(|name| (names::POOL.to_owned(), name))
 }
 
-/// Asks for the brokers' pods, or their claims.
+/// Returns list parameters that select the brokers' pods or PVCs.
 pub fn selected(cluster: &str) -> ListParams {
     ListParams::default().labels(&selector_text(cluster))
 }
 
-/// The [`selector`] as kubectl takes it.
+/// Returns the [`selector`] in kubectl syntax.
 pub fn selector_text(cluster: &str) -> String {
     selector(cluster).iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
-/// Labels by which the brokers' pods are found. They cannot change in the life of a StatefulSet.
+/// Returns the labels that select the brokers' pods. They must not change, because a StatefulSet's selector
+/// is immutable.
 fn selector(cluster: &str) -> BTreeMap<String, String> {
     [(names::CLUSTER, cluster), (names::COMPONENT, "broker")]
         .into_iter()
@@ -156,7 +158,7 @@ fn selector(cluster: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Labels of every object of a cluster.
+/// Returns the labels of every object of a cluster.
 fn labels(cluster: &str) -> BTreeMap<String, String> {
     let mut labels = selector(cluster);
     for (key, value) in
@@ -167,7 +169,7 @@ fn labels(cluster: &str) -> BTreeMap<String, String> {
     labels
 }
 
-/// Metadata of an object of the cluster, which goes when the KafkaCluster does.
+/// Returns the metadata of an object that the KafkaCluster owns.
 pub fn metadata(cluster: &Resolved, name: String) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),

@@ -1,4 +1,4 @@
-//! Whether an object has to be applied: the decision that makes a converged cluster write nothing. Pure.
+//! Decides whether an object must be applied, so that a converged cluster causes no writes. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +9,29 @@ use serde_json::{Value, json};
 
 use crate::hash::fnv1a;
 
-/// What is known of the last apply of one object by this process.
+/// The last apply of one object by this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Hash of what was sent.
+    /// Hash of the object that was sent.
     pub sent: u64,
-    /// Hash of what the API server made of it, defaults and fields of others included.
+    /// Hash of the response, including defaults and fields of other managers.
     pub got: u64,
 }
 
-/// Why an object has to be applied.
+/// Why an object must be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It is not there.
+    /// The object does not exist.
     Absent,
-    /// What is wanted has changed.
+    /// The desired state has changed.
     Wanted,
-    /// Another writer has changed it.
+    /// Another writer has changed the object.
     Edited,
 }
 
-/// Whether `desired`, whose hash is `sent`, has to be applied over `live`. `None`: there is nothing to do.
+/// Returns why `desired`, whose hash is `sent`, must be applied over `live`, or None if it is up to date.
 ///
-/// Fields that others add and on which the operator has no opinion stay: an apply leaves them alone, so once it was
-/// done the result counts as right, whatever it is.
+/// An apply leaves fields of other managers alone, so the result of an apply always counts as up to date.
 pub fn decide(
     desired: &DynamicObject,
     sent: u64,
@@ -42,7 +41,7 @@ pub fn decide(
     let Some(live) = live else { return Some(Reason::Absent) };
     let known = last.filter(|last| last.sent == sent);
     if live.annotations().get(names::APPLIED) != Some(&text(sent)) {
-        // The annotation was changed by another writer if this process sent just that.
+        // If this process last sent the same hash, another writer changed the annotation.
         return Some(if known.is_some() { Reason::Edited } else { Reason::Wanted });
     }
     let right = match known {
@@ -52,8 +51,9 @@ pub fn decide(
     (!right).then_some(Reason::Edited)
 }
 
-/// Whether an apply for that `reason` took back what another writer had done to `live`, as `got` shows. `was_applied`: this
-/// process had applied the object before; else it was not missing, but new.
+/// Returns whether an apply reverted another writer's change to `live`. `got` is the response. If
+/// `was_applied` is false, this process has never applied the object, so an absent object is new and was not
+/// deleted.
 pub fn is_put_back(
     reason: Reason,
     was_applied: bool,
@@ -62,26 +62,27 @@ pub fn is_put_back(
 ) -> bool {
     match reason {
         Reason::Absent => was_applied,
-        // What others add may stay: `kubectl rollout restart` notes its time, for example.
+        // Additions by other writers can survive an apply, such as the timestamp of `kubectl rollout
+        // restart`.
         Reason::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
         Reason::Wanted => false,
     }
 }
 
-/// The hash of what is sent. Most objects are sent without annotations.
+/// Returns the hash of a desired object. Most objects have no annotations.
 pub fn hash(desired: &DynamicObject) -> u64 {
     let annotations = desired.annotations();
     let noted = if annotations.is_empty() { 0 } else { fnv1a(json!(annotations).to_string().as_bytes()) };
     content(desired, |_| true) ^ noted
 }
 
-/// A hash as it stands in the annotation.
+/// Formats a hash for the annotation.
 pub fn text(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
-/// The hash of everything in a live object that an apply could change: not its status, nor its bookkeeping, nor
-/// annotations, in which other controllers keep notes.
+/// Returns the hash of everything in a live object that an apply could change. It excludes the status,
+/// server-managed metadata and the annotations of other controllers.
 pub fn fingerprint(live: &DynamicObject) -> u64 {
     content(live, |field| field != "status")
         ^ fnv1a(live.annotations().get(names::APPLIED).map_or(b"", |text| text.as_bytes()))
@@ -90,14 +91,14 @@ pub fn fingerprint(live: &DynamicObject) -> u64 {
 fn content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
     let fields = object.data.as_object().into_iter().flatten();
     let data: BTreeMap<&String, &Value> = fields.filter(|(name, _)| counts(name)).collect();
-    // Others may own it besides: what outlives the KafkaCluster's definition has a second owner.
+    // Only the controller reference counts. The backup Secret is added as a second owner separately.
     let main = object.owner_references().iter().filter(|owner| owner.controller == Some(true));
     let owners: Vec<&String> = main.map(|owner| &owner.uid).collect();
     fnv1a(json!({ "data": data, "labels": object.labels(), "owners": owners }).to_string().as_bytes())
 }
 
-/// Whether `live` has everything that `desired` says. Lists must be as long: an entry too many in a list of rights is
-/// a difference.
+/// Returns whether `live` has every field of `desired`. Lists must have the same length, because an extra
+/// RBAC rule is a difference.
 fn covers(live: &DynamicObject, desired: &DynamicObject) -> bool {
     let owner = |wanted: &str| live.owner_references().iter().any(|owner| owner.uid == wanted);
     desired.labels().iter().all(|(key, value)| live.labels().get(key) == Some(value))
@@ -106,7 +107,7 @@ fn covers(live: &DynamicObject, desired: &DynamicObject) -> bool {
         && contains(&live.data, &desired.data)
 }
 
-/// Whether `live` has all that `desired` says, and no list is longer.
+/// Returns whether `live` has every field of `desired`, and lists of the same length.
 pub fn contains(live: &Value, desired: &Value) -> bool {
     match (live, desired) {
         (Value::Object(live), Value::Object(desired)) => desired

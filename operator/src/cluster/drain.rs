@@ -1,5 +1,4 @@
-//! What the status says of brokers that are to have no partitions: how far they are, what stands in the way, and when
-//! they may go. Pure.
+//! Builds the status messages for draining brokers: progress, obstacles and completion. Does no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
@@ -14,17 +13,18 @@ use super::upgrade::UPGRADED;
 use super::{is_paused, status};
 use crate::state::Summary;
 
-/// Whether the brokers that the annotation names have no partitions; there only while it names some.
+/// Condition type: whether the brokers to drain have no replicas. Only present while the annotation is set.
 const EMPTY: &str = "BrokersEmpty";
 
-/// The condition of type BrokersEmpty.
+/// Returns the `BrokersEmpty` condition.
 pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let text = cluster.annotations().get(names::EMPTY_BROKERS)?;
     let (value, reason, message) = verdict(cluster, text, summary);
     Some(status::condition(cluster, EMPTY, value, reason, message))
 }
 
-/// The conditions on what annotations ask of brokers, on listeners and on upgrades, where their reasons are new ones that people are to be told of.
+/// Returns the drain, replacement, listener and upgrade conditions whose reason changed and deserves an
+/// Event.
 pub fn news<'a>(
     cluster: &KafkaCluster,
     status: &'a KafkaClusterStatus,
@@ -56,8 +56,8 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
         .collect();
     if left.is_empty() {
         let message = format!(
-            "broker {text} has no replica, and gets none while the annotation {} stays: its pod and its volumes may go. \
-             Without the annotation it takes its share again",
+            "broker {text} has no replicas and gets none while the annotation {} is set: its pod and \
+             volumes can be deleted. Remove the annotation to move replicas back to it",
             names::EMPTY_BROKERS
         );
         return ("True", "BrokersEmpty", message);
@@ -67,7 +67,7 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
         return (
             "False",
             "EmptyingBlocked",
-            format!("{left}: take the annotation {} off the cluster", names::PAUSED),
+            format!("{left}: remove the annotation {} from the cluster", names::PAUSED),
         );
     }
     if let Some(why) = in_the_way(summary) {
@@ -75,30 +75,31 @@ fn verdict(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static s
     }
     if summary.moving == 0 && !summary.away.is_empty() {
         let ids: Vec<String> = summary.away.iter().map(ToString::to_string).collect();
-        let message = format!("{left}; waiting for broker {} to be up and take them", ids.join(", "));
+        let message =
+            format!("{left}; waiting for broker {} to become available as a target", ids.join(", "));
         return ("False", "WaitingForBrokers", message);
     }
     ("False", "Emptying", format!("{left}: {}", progress(summary)))
 }
 
-/// What an annotation says that is no broker of the cluster.
+/// Returns an error message if an annotation lists ids that are not brokers of the cluster.
 pub fn unknown(cluster: &KafkaCluster, annotation: &str, text: &str) -> Option<String> {
     let ids = cluster.spec.broker_ids();
     let is_broker = |id: &str| plain(id).parse().is_ok_and(|id: i32| ids.contains(&id));
     let wrong: Vec<&str> = text.split(',').map(str::trim).filter(|id| !is_broker(id)).collect();
     (!wrong.is_empty()).then(|| {
         format!(
-            "the annotation {annotation} names {:?}, which is no broker of this cluster: it takes their \
-             ids, with commas between them",
+            "the annotation {annotation} contains {:?}, which is not a broker of this cluster: use a \
+             comma-separated list of broker ids",
             wrong.join(",")
         )
     })
 }
 
-/// How far moves are.
+/// Describes the progress of reassignments.
 pub fn progress(summary: &Summary) -> String {
     format!(
-        "{} partitions have moved, {} move and lack {} MiB, {} replicas are still to go",
+        "{} partitions have moved, {} are moving with {} MiB left to copy, {} more replicas are queued",
         summary.moved,
         summary.moving,
         summary.bytes / (1024 * 1024),
@@ -106,20 +107,20 @@ pub fn progress(summary: &Summary) -> String {
     )
 }
 
-/// Why partitions cannot leave brokers, and what to do; none if they can.
+/// Returns why partitions cannot be moved off brokers and how to fix that, or None if they can.
 pub fn in_the_way(summary: &Summary) -> Option<String> {
     let mut all = Vec::new();
     if !summary.stuck.is_empty() {
         all.push(format!(
-            "these topics have more replicas than the {} brokers that are left can hold: {}. Give them fewer (replicas \
-             of the KafkaTopic), or add brokers",
+            "the {} remaining brokers are too few for the replication factor of these topics: {}. Lower \
+             spec.replicas of the KafkaTopics, or add brokers",
             summary.staying,
             summary.stuck.join(", ")
         ));
     }
     if !summary.left_alone.is_empty() {
         all.push(format!(
-            "these topics are to be left alone: {}. Take the annotation {} off them",
+            "these topics are paused: {}. Remove the annotation {} from them",
             summary.left_alone.join(", "),
             names::PAUSED
         ));
@@ -172,9 +173,12 @@ mod tests {
         let wide = Summary { stuck: vec!["wide".to_owned()], ..has.clone() };
         let (_, reason, message) = told("1", &wide);
         assert_eq!(reason, "EmptyingBlocked");
-        assert!(message.contains("the 2 brokers") && message.contains("wide. Give them fewer"), "{message}");
+        assert!(
+            message.contains("the 2 remaining brokers") && message.contains("wide. Lower spec.replicas"),
+            "{message}"
+        );
         let paused = Summary { left_alone: vec!["still".to_owned()], ..has.clone() };
-        assert!(told("1", &paused).2.contains("still. Take the annotation milena.dev/paused off"));
+        assert!(told("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
         let (_, reason, message) = told("1", &Summary { away: [0].into(), ..has });
         assert_eq!(reason, "WaitingForBrokers");
         assert!(message.contains("waiting for broker 0"), "{message}");

@@ -1,8 +1,8 @@
-//! Listeners: from `spec.listeners`, the Secrets that it names and the addresses of nodes and load balancers to the one document by
-//! which brokers serve clients.
+//! Builds the listener config that brokers serve, from `spec.listeners`, the referenced Secrets, and the
+//! addresses of nodes and load balancers. The result is one JSON document in the listeners Secret.
 //!
-//! Brokers take up a change of it while they run. A certificate that cannot be used never gets there: the one before stays, and a
-//! condition says why.
+//! Brokers apply changes without a restart. An invalid certificate is never published: the previous
+//! certificate stays in use, and a condition reports the problem.
 
 mod addresses;
 mod plan;
@@ -34,51 +34,51 @@ pub use plan::{Plan, Trouble};
 pub use pod_locations::Place;
 pub use token_reviews::sweep;
 
-/// Whether clients are served as the KafkaCluster asks.
+/// Condition type: whether the listeners are served as specified.
 pub const LISTENERS: &str = "Listeners";
-/// How soon a Secret of the user's that has changed is noticed.
+/// Polling interval for user-provided Secrets.
 const SECRETS: Duration = Duration::from_secs(15);
-/// The longest wait between two looks at how long certificates are still good.
+/// Maximum interval between certificate expiry checks.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// What is remembered from round to round.
+/// State that is kept between reconciles.
 #[derive(Default)]
 pub struct Memory {
     nodes: pod_locations::Nodes,
     reviews: token_reviews::Memory,
-    /// The cluster has no listeners of its own any more, and brokers were told.
+    /// Whether the listener config was cleared after `spec.listeners` was removed.
     is_withdrawn: bool,
-    /// The operator has the right to Secrets, or cannot have it.
+    /// Whether the operator has already tried to obtain access to Secrets.
     has_asked: bool,
 }
 
-/// What was found out about a cluster's listeners.
+/// The resolved listeners of a cluster.
 #[derive(Default)]
 pub struct Prepared {
-    /// What brokers are to serve, and what stands in the way.
+    /// The listener config and its problems.
     pub plan: Plan,
-    /// The certificates of the cluster's authority, where it has one.
+    /// The certificates of the cluster CA, if there is a CA.
     pub authority: Option<String>,
-    /// Where the brokers' pods are, where clients come from outside.
+    /// The brokers' pods, if the cluster has external listeners.
     pub places: Vec<Place>,
-    /// What brokers serve now.
+    /// The listener config that brokers currently serve.
     pub before: Option<ServedListeners>,
-    /// The Secret with that.
+    /// The Secret that holds the current listener config.
     pub document: Option<Secret>,
-    /// The operator may not read Secrets.
+    /// Whether the operator lacks permission to read Secrets.
     pub without_rights: bool,
-    /// The authority is the user's, and nobody is told when it is renewed.
+    /// Whether the user provides the CA. Its Secret is not watched, so renewals must be polled for.
     pub has_own_authority: bool,
 }
 
 impl Prepared {
-    /// The first thing that keeps clients from connecting.
+    /// Returns the first problem that prevents clients from connecting.
     pub fn problem(&self) -> Option<Invalid> {
         let trouble = self.plan.troubles.iter().find(|trouble| trouble.is_unserved)?;
         Some(Invalid { reason: trouble.reason, message: trouble.message.clone() })
     }
 
-    /// When to look again if nothing happens.
+    /// Returns the delay until the next reconcile if no event arrives.
     pub fn next_look(&self, cluster: &Resolved) -> Duration {
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
@@ -90,7 +90,7 @@ impl Prepared {
     }
 }
 
-/// Finds out what brokers are to serve. `None`: the cluster has no listeners of its own.
+/// Resolves the listener config. Returns None if `spec.listeners` is unset.
 pub async fn prepare(
     context: &Context,
     observed: &Observed,
@@ -166,25 +166,25 @@ fn parse(live: &DynamicObject) -> Option<Service> {
     live.clone().try_parse().ok()
 }
 
-/// Nothing can be said of listeners without the right to read Secrets.
+/// Returns the result for an operator that may not read Secrets.
 fn refused(reason: &str) -> Prepared {
     let message = format!(
-        "spec.listeners has no effect, for the operator may not read Secrets: install its roles anew, with the chart of its \
-         version ({reason})"
+        "spec.listeners is ignored because the operator has no permission to read Secrets: reinstall its \
+         RBAC roles with the matching chart version ({reason})"
     );
     let trouble = Trouble { reason: "NoRightToSecrets", message, is_unserved: true };
     let plan = Plan { troubles: vec![trouble], ..Plan::default() };
     Prepared { plan, without_rights: true, ..Prepared::default() }
 }
 
-/// The condition of type Listeners, which is there only while something is not as the KafkaCluster asks.
+/// Returns the `Listeners` condition, which is only present while there is a problem.
 pub fn condition(cluster: &KafkaCluster, prepared: &Prepared) -> Option<Condition> {
     let first = prepared.plan.troubles.first()?;
     let all: Vec<&str> = prepared.plan.troubles.iter().map(|trouble| trouble.message.as_str()).collect();
     Some(status::condition(cluster, LISTENERS, "False", first.reason, all.join("; ")))
 }
 
-/// Gives brokers the document, or takes it back where the cluster has no listeners of its own.
+/// Writes the listener config to its Secret, or clears it if `spec.listeners` is unset.
 pub async fn publish(
     context: &Context,
     observed: &Observed,
@@ -205,11 +205,7 @@ pub async fn publish(
             memory.is_withdrawn = false;
             if prepared.before.as_ref() != Some(&prepared.plan.served) {
                 let document = serde_json::to_string(&prepared.plan.served)?;
-                tracing::info!(
-                    namespace = cluster.namespace,
-                    name,
-                    "writing how brokers are to serve clients"
-                );
+                tracing::info!(namespace = cluster.namespace, name, "writing the listener config");
                 let wanted = Wanted {
                     name: &name,
                     component: Component::Listeners,
@@ -227,8 +223,8 @@ pub async fn publish(
     token_reviews::bind(context, cluster, &mut memory.reviews).await
 }
 
-/// Takes the document out of its Secret, which stays: brokers can tell that from a Secret that somebody has deleted by mistake, for
-/// which no port is to be opened in plain text.
+/// Removes the listener config but keeps its Secret. Brokers can then tell this from an accidentally deleted
+/// Secret, which must not make them open a plaintext port.
 async fn withdraw(secrets: &Secrets<'_>, cluster: &Resolved, name: &str) -> Result<(), Error> {
     let found = secrets.get(name).await?;
     if found.as_ref().is_none_or(|found| text(found, LISTENERS_KEY).is_none()) {
@@ -239,7 +235,7 @@ async fn withdraw(secrets: &Secrets<'_>, cluster: &Resolved, name: &str) -> Resu
     Ok(())
 }
 
-/// Takes away what does not go by itself with a cluster that is gone.
+/// Cleans up the objects of a deleted cluster that Kubernetes does not garbage collect.
 pub async fn forget(context: &Context, namespace: &str, name: &str, memory: &mut Memory) {
     token_reviews::unbind(context, namespace, name, &mut memory.reviews).await;
 }

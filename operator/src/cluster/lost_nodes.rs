@@ -1,4 +1,5 @@
-//! Brokers whose volumes lay on a node that Kubernetes says is gone. Their pods would wait for it for ever.
+//! Finds brokers whose local volumes are on a deleted or out-of-service node. Their pods would stay pending
+//! forever.
 
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim, Pod,
@@ -13,15 +14,16 @@ use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
 
-/// The taint by which a person or a program says that a node is off.
+/// The taint that marks a node as shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
-/// A node that was deleted and registers again, with its disks, has so long for it.
+/// Time that a deleted node has to register again with its disks.
 const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
-/// How labels end that name one node: kubernetes.io/hostname, and those of drivers for local disks such as topology.topolvm.io/node
-/// and openebs.io/nodename. A zone without nodes has not lost its volumes.
+/// Suffixes of labels that identify a single node: `kubernetes.io/hostname`, and labels of local disk drivers
+/// such as `topology.topolvm.io/node` and `openebs.io/nodename`. Zone labels do not count, because a zone
+/// without nodes still has its volumes.
 const NODE_LABELS: [&str; 4] = ["/hostname", "/node", "/nodename", "/nodeid"];
 
-/// Brokers among these `pods` that wait for a node which is gone, each with the node.
+/// Returns the brokers among `pods` that wait for a lost node, with the name of that node.
 pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Vec<(i32, String)>, Error> {
     let now = Timestamp::now();
     let waits =
@@ -39,7 +41,7 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
                     lost.push((*broker, node));
                     break;
                 }
-                // Without the right to read nodes nothing is known to be gone.
+                // Without permission to read nodes, no node counts as lost.
                 Ok(None) | Err(Error::Refused(_) | Error::NotFound) => {}
                 Err(error) => return Err(error),
             }
@@ -48,7 +50,7 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
     Ok(lost)
 }
 
-/// The node of a claim's volume, if it is gone.
+/// Returns the node of a PVC's volume if that node is lost.
 async fn lost_node(context: &Context, claim: &PersistentVolumeClaim) -> Result<Option<String>, Error> {
     let name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
@@ -68,7 +70,8 @@ fn is_out_of_service(node: &Node) -> bool {
     node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
-/// The one node on which a volume can be used, and how it is asked for; none where several reach it.
+/// Returns the only node that can use a volume, and a selector for it. Returns None if several nodes can use
+/// it.
 fn only_node(volume: &PersistentVolume) -> Option<(String, ListParams)> {
     let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = required.node_selector_terms.as_slice() else { return None };

@@ -1,5 +1,6 @@
-//! Tells brokers which addresses are in which zone, as nodes say it: in an annotation of the cluster's members, which brokers watch
-//! anyway. So they need no right to nodes, and no restart when one comes or goes.
+//! Publishes the address ranges of each zone, as read from the Nodes, in an annotation of the membership
+//! object. Brokers already watch that object, so they need no permission to read Nodes, and no restart when
+//! Nodes change.
 
 mod nodes;
 
@@ -26,16 +27,16 @@ use crate::state::Handle;
 
 use nodes::{Nodes, ZonedNode};
 
-/// Wait before nodes are asked for again that the operator may not see, or not watch.
+/// Delay before retrying after listing or watching Nodes was forbidden.
 const REFUSED_NODES_DELAY: Duration = Duration::from_secs(300);
-/// Wait after the API server has failed.
+/// Delay after an API server error.
 const NODES_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Between two writes, each of which every broker is sent: nodes come in droves.
+/// Minimum interval between writes. Every broker receives each write, and Nodes often join in batches.
 const RANGES_WRITE_INTERVAL: Duration = Duration::from_secs(2);
-/// How often it is looked where nothing is heard of.
+/// Polling interval if no event arrives.
 const RANGES_PERIOD: Duration = Duration::from_secs(30);
 
-/// Begins to watch nodes, for all clusters together. None until they are listed.
+/// Starts one Node watch for all clusters. The value is None until the initial list is complete.
 pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
     let known = Sender::new(None);
     let receiver = known.subscribe();
@@ -45,16 +46,17 @@ pub fn watch_nodes(client: Client) -> Receiver<Option<Nodes>> {
             match follow_nodes(Api::all(client.clone()), &known).await {
                 Err(error) if is_refusal(&error) => {
                     if !std::mem::replace(&mut was_refused, true) {
-                        tracing::info!(%error, "the operator may not watch nodes, which tell the zones of clients");
+                        tracing::info!(%error, "no permission to watch nodes; client zones cannot be derived from them");
                     }
-                    // Ranges that nobody keeps true would send consumers to wrong zones.
+                    // Stale ranges would send consumers to the wrong zones.
                     if matches!(error, watcher::Error::InitialListFailed(_)) {
                         known.send_replace(Some(Nodes::new()));
                     }
                     sleep(REFUSED_NODES_DELAY).await;
                 }
                 ended => {
-                    tracing::debug!(?ended, "the watch of nodes broke; trying again");
+                    let error = ended.err().map(tracing::field::display);
+                    tracing::debug!(error, "node watch ended; retrying");
                     sleep(NODES_RETRY_DELAY).await;
                 }
             }
@@ -72,7 +74,7 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
     let config = watcher::Config::default().labels(ZONE_LABEL).page_size(NODES_PER_PAGE);
     let (mut events, mut listed) = (pin!(watcher(api, config)), Nodes::new());
     while let Some(event) = events.try_next().await? {
-        // Most of what is heard of nodes is their status, which wakes nobody.
+        // Most Node events only change the status, and notify no one.
         known.send_if_modified(|known| match (event, known) {
             (Event::Init, _) => {
                 listed.clear();
@@ -94,7 +96,7 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
     Ok(())
 }
 
-/// Looks after one cluster for as long as the operator runs.
+/// Keeps the annotation of one cluster up to date until the cluster is gone or the operator stops.
 pub async fn tell_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: Receiver<Option<Nodes>>) {
     let mut has_true_pod_ranges = true;
     while context.working().await && !handle.is_closed() {
@@ -112,7 +114,7 @@ pub async fn tell_node_ranges(handle: Arc<Handle>, context: Context, mut nodes: 
             match write_ranges(&handle, &context, &wanted).await {
                 Err(error) if !error.is_harmless() => {
                     let (namespace, name) = &handle.name;
-                    tracing::warn!(namespace, name, %error, "brokers cannot be told the zones of nodes; trying again");
+                    tracing::warn!(namespace, name, %error, "failed to publish the nodes' address ranges; retrying");
                 }
                 _ => sleep(RANGES_WRITE_INTERVAL).await,
             }

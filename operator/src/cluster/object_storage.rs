@@ -1,5 +1,5 @@
-//! A cluster's bucket as far as the operator has to do with it: what pods are told, and the condition. It never reaches the
-//! bucket itself, and so needs no credentials. Pure.
+//! Passes the object storage config to the pods and builds the `ObjectStorage` condition. The operator never
+//! accesses the bucket, so it needs no credentials.
 
 use std::collections::BTreeMap;
 
@@ -10,36 +10,38 @@ use milena_crds::{KafkaCluster, KafkaClusterSpec};
 
 use super::status;
 
-/// Whether brokers reach the bucket and keep up with it; there only where the cluster has one.
+/// Condition type: whether brokers can reach the bucket and keep up with uploads. Only present if the cluster
+/// has a bucket.
 const OBJECT_STORAGE: &str = "ObjectStorage";
-/// The volume with the Secret. Unlike variables, its files follow the Secret while the pod runs.
+/// Name of the credentials volume. Unlike environment variables, its files are updated while the pod runs.
 const CREDENTIALS: &str = "object-storage-credentials";
 const CREDENTIALS_DIR: &str = "/etc/milena-object-storage";
-/// What a broker says with which all is well.
+/// The status that a healthy broker reports.
 const READY: &str = "Ready";
-/// Longest piece of what a broker says that the condition repeats, in characters.
+/// Maximum number of characters of a broker's message in the condition.
 const MAX_MESSAGE: usize = 2000;
 
-/// Checks what the API server cannot.
+/// Performs the checks that the CRD schema cannot.
 ///
 /// # Errors
-/// The field, and what to do.
+/// A message with the invalid field and how to fix it.
 pub fn check(spec: &KafkaClusterSpec) -> Result<(), String> {
     let (Some(own), Some(origin)) = (&spec.object_storage, spec.origin()) else { return Ok(()) };
     let field = if spec.copy_of.is_some() { "spec.copyOf" } else { "spec.restoreFrom" };
     if let Some(Err(error)) = origin.moment.as_ref().map(|moment| moment.parse::<Timestamp>()) {
-        return Err(format!("{field}.moment is no time: {error}"));
+        return Err(format!("{field}.moment is not a valid timestamp: {error}"));
     }
     let [own, other] = [&own.url, &origin.url].map(|url| format!("{}/", url.trim_end_matches('/')));
     if own.starts_with(&other) || other.starts_with(&own) {
         return Err(format!(
-            "spec.objectStorage.url and {field}.url lie one within the other: use prefixes side by side"
+            "spec.objectStorage.url and {field}.url overlap: neither may be a prefix of the other"
         ));
     }
     Ok(())
 }
 
-/// The brokers' environment; nothing where the cluster has no bucket, so that its pods stay as they are.
+/// Returns the brokers' environment variables. There are none without a bucket, so that existing pods do not
+/// restart.
 pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str, String)> {
     let (own, origin) = (spec.object_storage.as_ref(), spec.origin());
     let names = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
@@ -60,7 +62,7 @@ pub fn variables(spec: &KafkaClusterSpec) -> impl Iterator<Item = (&'static str,
     all.into_iter().filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// The Secret with credentials, and where brokers find it.
+/// Returns the volume and mount of the credentials Secret.
 pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
     let secret_name = Some(spec.object_storage.as_ref()?.credentials_secret.clone()?);
     let (name, secret) =
@@ -71,12 +73,13 @@ pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
     Some((Volume { name, secret, ..Volume::default() }, mount))
 }
 
-/// The annotations of the brokers' ServiceAccount.
+/// Returns the annotations of the brokers' ServiceAccount.
 pub fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
     spec.object_storage.as_ref().map(|own| own.service_account_annotations.clone()).unwrap_or_default()
 }
 
-/// Labels and annotations of the pods for that identity. Clouds hand it to a pod when it is made: another one needs a restart.
+/// Adds the pod labels and annotations for workload identity. Clouds inject the identity at pod creation, so
+/// a change must restart the pods.
 pub fn mark_pods(
     spec: &KafkaClusterSpec,
     labels: &mut BTreeMap<String, String>,
@@ -92,7 +95,7 @@ pub fn mark_pods(
     }
 }
 
-/// The condition, from what brokers say in their Leases: `Ready`, or `Reason: message`.
+/// Builds the condition from the status in each broker's Lease, which is `Ready` or `Reason: message`.
 pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option<Condition> {
     // Without spec.objectStorage there is a condition only while a broker reports that it needs a bucket.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
@@ -119,7 +122,9 @@ pub fn condition(cluster: &KafkaCluster, said: &BTreeMap<i32, String>) -> Option
         (
             "Unknown",
             "Waiting",
-            "no broker has told yet; images of earlier releases have no object storage".to_owned(),
+            "no broker has reported its status yet; images of earlier releases do not support object \
+             storage"
+                .to_owned(),
         )
     };
     Some(status::condition(cluster, OBJECT_STORAGE, value, reason, message))
@@ -164,7 +169,7 @@ mod tests {
             ))
         };
         assert_eq!(of("s3://b/prod-2", "2026-03-01 12:00+01:00"), Ok(()));
-        assert!(of("s3://b/prod/pr", "2026-03-01T12:00Z").unwrap_err().contains("one within the other"));
+        assert!(of("s3://b/prod/pr", "2026-03-01T12:00Z").unwrap_err().contains("overlap"));
         assert!(of("s3://b/pr", "2026-02-30T12:00Z").unwrap_err().starts_with("spec.copyOf.moment"));
     }
 }

@@ -1,4 +1,5 @@
-//! Why a broker has no pod that runs, in the words of Kubernetes: quotas, admission, the scheduler, volumes, images.
+//! Finds the reason that Kubernetes gives for a broker pod not running: quotas, admission, scheduling,
+//! volumes or images.
 
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::ResourceExt as _;
@@ -10,25 +11,28 @@ use crate::api::within;
 use crate::context::Context;
 use crate::error::Error;
 
-/// What keeps a broker from running.
+/// The reason why a broker is not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The API server does not take its pod.
+    /// Whether the API server rejects the pod.
     pub is_refusal: bool,
-    /// Which pod, and why.
+    /// The pod's name and the cause.
     pub message: String,
 }
 
-/// The obstacle of the first broker that has one which Kubernetes tells of; `pods` are those that there are.
+/// Returns the obstacle of the first broker for which Kubernetes reports one. `pods` are the existing pods.
 pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result<Option<Obstacle>, Error> {
     let pod_of = |name: &str| pods.iter().find(|pod| pod.name_any() == name);
-    // One request for all of them: a StatefulSet stops at the first pod that is refused.
+    // One request is enough, because a StatefulSet stops at the first rejected pod.
     if let Some(name) = cluster.pools.pods.values().find(|name| pod_of(name).is_none()) {
         let set = name.rsplit_once('-').map_or("", |(set, _)| set);
         if let Some(why) =
             last_warning(context, cluster, &format!("involvedObject.name={set},reason=FailedCreate")).await?
         {
-            return Ok(Some(Obstacle { is_refusal: true, message: format!("{name} cannot be made: {why}") }));
+            return Ok(Some(Obstacle {
+                is_refusal: true,
+                message: format!("{name} cannot be created: {why}"),
+            }));
         }
     }
     let mut waiting = cluster.pools.pods.values().filter_map(|name| pod_of(name));
@@ -44,7 +48,7 @@ pub async fn find(context: &Context, cluster: &Resolved, pods: &[Pod]) -> Result
         };
         why = last_warning(context, cluster, &about).await?.or(why);
     }
-    Ok(why.map(|why| Obstacle { is_refusal: false, message: format!("{name} does not run: {why}") }))
+    Ok(why.map(|why| Obstacle { is_refusal: false, message: format!("{name} is not running: {why}") }))
 }
 
 fn is_pending(pod: &Pod) -> bool {
@@ -55,7 +59,7 @@ fn is_scheduled(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
 }
 
-/// What the pod's own status says.
+/// Returns the reason from the pod's status.
 fn why_not_running(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref().filter(|_| !stateful_sets::is_ready(pod))?;
     let unscheduled =
@@ -72,7 +76,8 @@ fn why_not_running(pod: &Pod) -> Option<String> {
     })
 }
 
-/// The message of the newest Warning with these fields; none where the operator may not read Events.
+/// Returns the message of the newest Warning Event that matches `fields`, or None if the operator may not
+/// read Events.
 async fn last_warning(context: &Context, cluster: &Resolved, fields: &str) -> Result<Option<String>, Error> {
     let api: Api<Event> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let events =

@@ -1,4 +1,4 @@
-//! Which brokers run in which StatefulSet: those that the KafkaCluster asks for, and those that still hold partitions. Pure.
+//! Assigns brokers to StatefulSets. This includes removed brokers that still hold partitions. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,42 +14,43 @@ use super::template_revisions::Basis;
 use super::validate::{Invalid, MAX_NAME};
 use super::{quantity, volumes};
 
-/// Brokers that are alike: those of a pool, or those that are in none.
+/// A group of identically configured brokers: an entry of `spec.pools`, or the default pool.
 #[derive(Clone, Debug)]
 pub struct Pool {
-    /// Its name; none for the brokers of `spec.brokers`.
+    /// Name of the pool. None for the default pool, which has the brokers of `spec.brokers`.
     pub name: Option<String>,
     /// The name of its StatefulSet.
     pub set: String,
-    /// Brokers to run: those that the spec says, and more while one that is to go still holds partitions.
+    /// Ids of the brokers to run: those in the spec, plus removed brokers that still hold partitions.
     pub ids: Range<i32>,
-    /// What new volumes are like. They are as many as the spec says, or as there are, for none is taken away.
+    /// Storage of new volumes. The volume count never drops below the existing count.
     pub storage: Storage,
-    /// Where the spec says that, for messages: `spec.storage`.
+    /// Path of the storage field for messages, such as `spec.storage`.
     pub storage_field: String,
     /// CPU and memory of each broker.
     pub resources: Option<ResourceRequirements>,
-    /// Where the pods run and what they carry.
+    /// Scheduling options and additions for the pods.
     pub pod: PodOptions,
-    /// How the pod template is written.
+    /// The revision of the pod template.
     pub basis: Basis,
 }
 
 /// All StatefulSets of a cluster.
 #[derive(Clone, Debug)]
 pub struct Pools {
-    /// Those that the spec asks for.
+    /// The pools in the spec.
     pub wanted: Vec<Pool>,
-    /// Names of those that it no longer does, and that stay as they are until their partitions have left.
+    /// StatefulSets that were removed from the spec. They stay unchanged until their partitions have moved.
     pub retiring: Vec<String>,
-    /// The pod of every broker of both, by id.
+    /// Pod name of every broker in `wanted` and `retiring`, by broker id.
     pub pods: BTreeMap<i32, String>,
 }
 
-/// The StatefulSets of the KafkaCluster `name`, which has the `live` ones, and partitions on the brokers `in_use`.
+/// Resolves the pools of the KafkaCluster `name`. `live` are its existing StatefulSets, and `in_use` the
+/// brokers that hold partitions.
 ///
 /// # Errors
-/// The first thing that is wrong with a pool.
+/// The first problem found in a pool.
 pub fn resolve(
     name: &str,
     spec: &KafkaClusterSpec,
@@ -58,15 +59,15 @@ pub fn resolve(
 ) -> Result<Pools, Invalid> {
     let all = [None].into_iter().chain(spec.pools.iter().map(Some));
     let mut wanted = all.map(|pool| as_written(name, spec, pool)).collect::<Result<Vec<Pool>, Invalid>>()?;
-    // Two processes with one id would take each other's place without end.
+    // Two processes with the same broker id would fence each other forever.
     let mut owners = BTreeMap::new();
     let running = live.iter().map(|(set, object)| (set, stateful_sets::ids(object)));
     for (set, ids) in running.chain(wanted.iter().map(|pool| (pool.set.as_str(), pool.ids.clone()))) {
         for id in ids {
             if let Some(other) = owners.insert(id, set).filter(|other| *other != set) {
                 return Err(Invalid::spec(format!(
-                    "broker {id} belongs to the StatefulSet {other}, and cannot run in {set}, too: give the pool a \
-                     firstId that is free. Partitions move to its brokers by themselves"
+                    "broker {id} belongs to the StatefulSet {other}, so it cannot also run in {set}: give \
+                     the pool an unused firstId. Partitions move to the new brokers automatically"
                 )));
             }
         }
@@ -87,14 +88,14 @@ pub fn resolve(
     Ok(Pools { retiring: retiring.into_iter().map(|(set, _)| set.to_owned()).collect(), wanted, pods })
 }
 
-/// A pool as the spec has it, checked; without one, the brokers of `spec.brokers`.
+/// Validates a pool as it is written in the spec. If `pool` is None, returns the default pool.
 fn as_written(cluster: &str, spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Result<Pool, Invalid> {
     let name = pool.map(|pool| pool.name.clone());
     let field = name.as_ref().map_or_else(|| "spec".to_owned(), |name| format!("spec.pools[{name}]"));
     let set = names::stateful_set(cluster, name.as_deref());
     if set.len() > MAX_NAME {
         return Err(Invalid::spec(format!(
-            "{field}: its StatefulSet would be named {set}, and Kubernetes takes {MAX_NAME} characters; use a shorter name"
+            "{field}: the StatefulSet name {set} would exceed {MAX_NAME} characters; use a shorter name"
         )));
     }
     let (first, brokers) = pool.map_or((0, spec.brokers), |pool| (pool.first_id, pool.brokers));
@@ -113,7 +114,7 @@ fn as_written(cluster: &str, spec: &KafkaClusterSpec, pool: Option<&cluster::Poo
         )));
     }
     if quantity::bytes(&storage.size.0) == Some(0) {
-        return Err(Invalid::spec(format!("{storage_field}.size must be a size above 0, for example 10Gi")));
+        return Err(Invalid::spec(format!("{storage_field}.size must be greater than 0, for example 10Gi")));
     }
     let pod = pod_options(spec, pool);
     check_additions(&pod).map_err(|error| Invalid::spec(format!("{field}.pod.{error}")))?;
@@ -122,7 +123,7 @@ fn as_written(cluster: &str, spec: &KafkaClusterSpec, pool: Option<&cluster::Poo
     Ok(Pool { name, set, ids, storage, storage_field, resources, pod, basis: Basis::newest(&spec.config) })
 }
 
-/// `spec.pod`, with each field that the pool sets in place of its own.
+/// Returns `spec.pod`, overridden by each field that the pool sets.
 pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> PodOptions {
     let overlay = |pool: &cluster::Pool| {
         let mut all = serde_json::to_value(&spec.pod).ok()?;
@@ -133,7 +134,8 @@ pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Pod
     pool.and_then(overlay).unwrap_or_else(|| spec.pod.clone())
 }
 
-/// Keeps the brokers that hold partitions, and the volumes that there are. `taken`: the ids that some StatefulSet has or is to have.
+/// Extends a pool to keep existing volumes and brokers that hold partitions. `taken` has the ids of all
+/// existing and desired StatefulSets.
 fn keep_what_is_used(
     pool: &mut Pool,
     live: &Sets,
@@ -145,8 +147,8 @@ fn keep_what_is_used(
         if let Some(last) = in_use.iter().rev().find(|id| runs.contains(id)) {
             if runs.start != pool.ids.start {
                 return Err(Invalid::spec(format!(
-                    "the brokers of the StatefulSet {} hold partitions and keep their ids: set the pool's firstId back to \
-                     {}, and add a pool of another name for the new ids",
+                    "the brokers of the StatefulSet {} hold partitions, so their ids cannot change: set the \
+                     pool's firstId back to {}, and add a pool with a different name for the new ids",
                     pool.set, runs.start
                 )));
             }
@@ -154,7 +156,7 @@ fn keep_what_is_used(
         }
         pool.storage.volumes = pool.storage.volumes.max(volumes::count(set).min(MAX_VOLUMES));
     }
-    // Their StatefulSet was deleted, or scaled by hand.
+    // Bring back brokers whose StatefulSet was deleted or scaled down manually.
     while pool.ids.end < MAX_BROKERS && in_use.contains(&pool.ids.end) && !taken.contains(&pool.ids.end) {
         pool.ids.end = pool.ids.end.saturating_add(1);
     }

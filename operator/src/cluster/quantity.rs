@@ -1,6 +1,7 @@
-//! Kubernetes quantities as numbers of bytes, to compare sizes of volumes.
+//! Converts Kubernetes quantities to bytes, for comparing volume sizes.
 
-/// The bytes that `text` names, rounded up: `10Gi`, `1.5Ti`, `500M`, `1e9`. `None` if it is no quantity.
+/// Parses a quantity such as `10Gi`, `1.5Ti`, `500M` or `1e9` into bytes, rounded up. Returns None if it is
+/// invalid.
 pub fn bytes(text: &str) -> Option<u128> {
     let end =
         text.find(|character: char| !character.is_ascii_digit() && character != '.').unwrap_or(text.len());
@@ -9,14 +10,14 @@ pub fn bytes(text: &str) -> Option<u128> {
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    // As a whole number over a power of ten: 1.5 is 15 over 10.
+    // Represent the number as an integer over a power of ten: 1.5 is 15/10.
     let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
     let below = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
     let (times, over) = scale(suffix)?;
     Some(digits.checked_mul(times)?.div_ceil(below.checked_mul(over)?))
 }
 
-/// What a suffix multiplies and divides by.
+/// Returns the multiplier and divisor of a suffix.
 fn scale(suffix: &str) -> Option<(u128, u128)> {
     let binary = |power: u32| Some((1024u128.checked_pow(power)?, 1));
     let decimal = |power: u32| Some((10u128.checked_pow(power)?, 1));

@@ -1,5 +1,8 @@
-//! A broker begins anew on empty disks, because the annotation `milena.dev/replace-brokers` asks for it, or because its
-//! node is gone with them. Each round looks at what is there and takes one step; what has begun stands in the status, so that the next operator goes on.
+//! Replaces a broker's volumes with empty ones, either on request by the annotation
+//! `milena.dev/replace-brokers` or because its node is lost.
+//!
+//! Each reconcile takes one step. Progress is stored in the status, so that another operator replica can
+//! continue.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -19,32 +22,32 @@ use crate::error::Error;
 use crate::requests::{Done, finish};
 use crate::state::Handle;
 
-/// Whether brokers have begun anew as the annotation asks; there only while it names some, or a node is lost.
+/// Condition type for broker replacements. Only present while the annotation lists brokers or a node is lost.
 pub const REPLACED: &str = "BrokersReplaced";
 
-/// How a replacement stands, for the status.
+/// The state of a replacement, for the status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replacement {
-    /// What has begun.
+    /// The replacement in progress.
     pub replacing: Option<Replacing>,
-    /// The reason and the message of the condition; none while nothing is asked for.
+    /// The condition's reason and message. None if no replacement is requested.
     told: Option<(&'static str, String)>,
 }
 
 impl Replacement {
-    /// As the status has it, for a round that came to no decision because of `why`.
+    /// Returns the state stored in the status, for a reconcile that could not advance it because of `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = remembered(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
         Self { replacing: remembered(cluster), told: asked.then(|| ("ReplaceBlocked", why.to_owned())) }
     }
 
-    /// Whether it is worth to look again although nothing changed that is watched.
+    /// Returns whether a replacement is pending, which requires polling.
     pub fn goes_on(&self) -> bool {
         self.told.is_some()
     }
 
-    /// The condition of type BrokersReplaced.
+    /// Returns the `BrokersReplaced` condition.
     pub fn condition(&self, cluster: &KafkaCluster) -> Option<Condition> {
         let (reason, message) = self.told.clone()?;
         Some(status::condition(cluster, REPLACED, "False", reason, message))
@@ -59,7 +62,8 @@ fn remembered(cluster: &KafkaCluster) -> Option<Replacing> {
     cluster.status.as_ref().and_then(|status| status.replacing.clone())
 }
 
-/// Takes the next step. `lost`: brokers whose nodes are gone with their volumes, and those nodes.
+/// Advances the replacement by one step. `lost` has the brokers whose volumes were on a lost node, with that
+/// node.
 pub async fn step(
     handle: &Handle,
     context: &Context,
@@ -73,7 +77,7 @@ pub async fn step(
     }
     let asked: Vec<i32> =
         text.iter().flat_map(|text| text.split(',')).filter_map(|one| plain(one).parse().ok()).collect();
-    // What has begun comes to its end before another begins.
+    // Finish the current replacement before starting another.
     let known = known.filter(|known| asked.contains(&known.broker) || known.lost_node.is_some());
     let next = lost.iter().map(|(broker, _)| *broker).chain(asked.iter().copied());
     let mut all = known.iter().map(|known| known.broker).chain(next);
@@ -82,7 +86,7 @@ pub async fn step(
     };
     let lost_node = lost.iter().find(|(lost, _)| *lost == broker).map(|(_, node)| node.as_str());
     let claims = claims(context, resolved, pod).await?;
-    // The node of the new disks is gone, too, or the former one is back: this attempt is over.
+    // Abandon this attempt if the node of the new volumes is also lost, or if the old node has returned.
     let has_old_claims = |known: &Replacing| claims.iter().any(|claim| known.claims.contains(&claim.uid));
     let known =
         known.filter(|known| known.broker == broker && (lost_node.is_none() || has_old_claims(known)));
@@ -92,36 +96,39 @@ pub async fn step(
     let step = handle.state().controller.replace(broker, known.as_ref(), claims, lost_node);
     match step {
         Step::Blocked(why) => {
-            let gone = lost_node.map(|node| format!("the node {node} is gone, and ")).unwrap_or_default();
-            let message = format!("{gone}the disks of broker {broker} cannot be replaced now: {why}");
+            let gone = lost_node.map(|node| format!("the node {node} is lost, and ")).unwrap_or_default();
+            let message = format!("{gone}the volumes of broker {broker} cannot be replaced now: {why}");
             Ok(Replacement::new(known, "ReplaceBlocked", message))
         }
         Step::Remember(next) => {
-            let message = format!("the volumes and the pod of broker {broker} are about to go");
+            let message = format!("the volumes and the pod of broker {broker} are about to be deleted");
             Ok(match lost_node {
                 Some(node) => {
-                    Replacement::new(Some(next), "NodeLost", format!("the node {node} is gone: {message}"))
+                    Replacement::new(Some(next), "NodeLost", format!("the node {node} is lost: {message}"))
                 }
                 None => Replacement::new(Some(next), "Replacing", message),
             })
         }
         Step::Delete(claims) => {
             delete(context, resolved, pod, claims).await?;
-            let message =
-                format!("the volumes and the pod of broker {broker} go; it begins anew on empty disks");
+            let message = format!(
+                "deleting the volumes and the pod of broker {broker}; it will restart with empty \
+                     volumes"
+            );
             Ok(Replacement::new(known, "Replacing", message))
         }
         Step::CatchUp(missing) => {
-            let message =
-                format!("broker {broker} begins anew: {missing} partitions wait for it to be in sync");
+            let message = format!(
+                "broker {broker} is catching up on new volumes: {missing} partitions are not in sync \
+                     yet"
+            );
             Ok(Replacement::new(known, "CatchingUp", message))
         }
         Step::Done => {
             if let Some(text) = text.filter(|_| asked.contains(&broker)) {
                 take_out(handle, context, &cluster, text, broker).await?;
             }
-            let note =
-                format!("broker {broker} has begun anew on empty disks, and all that it has is in sync");
+            let note = format!("broker {broker} runs on new volumes, and all its replicas are in sync");
             let about = cluster.object_ref(&());
             context.tell(&about, EventType::Normal, "BrokerReplaced", "ReplaceBroker", note).await;
             Ok(Replacement::default())
@@ -129,19 +136,23 @@ pub async fn step(
     }
 }
 
-/// The volumes of the broker in that pod, as they are.
+/// Returns the current PVCs of a broker's pod.
 async fn claims(context: &Context, resolved: &Resolved, pod: &str) -> Result<Vec<Claim>, Error> {
     let found = volumes::list(context, resolved).await?;
     let own = volumes::of_pod(&found, pod);
     Ok(own.filter_map(|claim| Some(Claim { name: claim.name_any(), uid: claim.uid()? })).collect())
 }
 
-/// Deletes claims, which stay until no pod uses them, and then the pod that does.
+/// Deletes the PVCs and then the pod. Kubernetes keeps a PVC until no pod uses it.
 async fn delete(context: &Context, resolved: &Resolved, name: &str, claims: Vec<Claim>) -> Result<(), Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &resolved.namespace);
     for claim in claims {
         context.may_write()?;
-        tracing::info!(namespace = resolved.namespace, claim = claim.name, "deleting a volume to replace it");
+        tracing::info!(
+            namespace = resolved.namespace,
+            claim = claim.name,
+            "deleting a PersistentVolumeClaim to replace it"
+        );
         gone(within(api.delete(&claim.name, &only(Some(claim.uid)))).await)?;
     }
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &resolved.namespace);
@@ -153,12 +164,12 @@ async fn delete(context: &Context, resolved: &Resolved, name: &str, claims: Vec<
     gone(within(api.delete(name, &only(pod.uid()))).await)
 }
 
-/// Nothing of the same name that came later.
+/// Returns delete parameters with a UID precondition, which protects a newer object of the same name.
 pub(super) fn only(uid: Option<String>) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions { uid, resource_version: None })
 }
 
-/// What is gone, or another one by now, needs no deletion.
+/// Treats an object that is already deleted or replaced as success.
 pub(super) fn gone<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Ok(_) | Err(Error::NotFound | Error::Conflict) => Ok(()),
@@ -166,7 +177,7 @@ pub(super) fn gone<T>(answer: Result<T, Error>) -> Result<(), Error> {
     }
 }
 
-/// Leaves only the other brokers in the annotation, if it says what was read.
+/// Removes a broker from the annotation, provided that the annotation still equals `text`.
 async fn take_out(
     handle: &Handle,
     context: &Context,

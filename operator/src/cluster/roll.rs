@@ -1,5 +1,5 @@
-//! Brokers restart one by one where their pods are not as the KafkaCluster asks for now. The StatefulSet makes pods; which one
-//! goes is decided by what partitions can spare (`milena_controller::roll`).
+//! Restarts brokers with outdated pods one at a time. The StatefulSet re-creates the pods, and
+//! `milena_controller::roll` chooses the next broker based on what the partitions can tolerate.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,22 +23,23 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// What is waited for so long without any change does not come by itself.
+/// Time without progress after which a rolling restart counts as stuck.
 const STALLED_ROLL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// How a roll stands.
+/// The state of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roll {
-    /// How far it is and what it waits for; none where every broker runs as it should.
+    /// Progress message. None if all brokers are up to date.
     pub told: Option<String>,
-    /// A broker restarts just now: no other may be taken.
+    /// Whether a broker is restarting now, so that no other broker may be taken down.
     pub takes_broker: bool,
 }
 
-/// What a roll waits for, and since when.
+/// What a rolling restart is waiting for, and since when.
 pub type Waiting = Option<(String, Instant)>;
 
-/// Which brokers may be evicted: none that serves while a roll is under way, which takes them itself, unless it `rests`.
+/// Returns which brokers may be evicted. During a rolling restart no ready broker may be, unless the restart
+/// is suspended (`rests`).
 pub fn evictable(observed: &Observed, rests: bool) -> Evictable {
     let by_partitions = observed.summary.evictable;
     if observed.sets.have_old_pods() && !rests {
@@ -48,7 +49,8 @@ pub fn evictable(observed: &Observed, rests: bool) -> Evictable {
     }
 }
 
-/// Takes the next step of a roll. Brokers `to_restart` do so, too, where their pods are older than the time beside them.
+/// Advances the rolling restart by one step. It also restarts the brokers in `to_restart` whose pods are
+/// older than the given time.
 pub async fn step(
     handle: &Handle,
     context: &Context,
@@ -57,7 +59,8 @@ pub async fn step(
     to_restart: &BTreeMap<i32, Timestamp>,
     waiting: &mut Waiting,
 ) -> Result<Roll, Error> {
-    // As they were just applied: a pod that goes before Kubernetes has seen a new template would come back with the former.
+    // Use the StatefulSets as they were just applied. A pod that is deleted before Kubernetes has observed
+    // the new template would come back with the old template.
     let sets = Sets::among(&handle.state().owned);
     if !sets.are_observed() || !sets.have_old_pods() && to_restart.is_empty() {
         *waiting = None;
@@ -79,9 +82,8 @@ pub async fn step(
         next = Next::Wait("a broker is being evicted".to_owned());
     }
     let current = pods.by_broker.values().filter(|pod| pod.is_current).count();
-    let told = |what: &str| {
-        Some(format!("{current} of {} brokers run with the current settings; {what}", pods.wanted.len()))
-    };
+    let told =
+        |what: &str| Some(format!("{current} of {} brokers are up to date; {what}", pods.wanted.len()));
     match next {
         Next::Nothing => {
             *waiting = None;
@@ -102,18 +104,19 @@ pub async fn step(
             tracing::info!(
                 namespace = resolved.namespace,
                 pod = name,
-                "restarting a broker with the current settings"
+                "restarting a broker to apply the current configuration"
             );
             gone(within(api.delete(&name, &only(uid))).await)?;
-            let note = format!("{name} restarts with the current settings");
+            let note = format!("Restarting {name} to apply the current configuration");
             let about = observed.cluster.object_ref(&());
             context.tell(&about, EventType::Normal, "BrokerRestarts", "RestartBroker", note).await;
-            Ok(Roll { told: told(&format!("{name} restarts")), takes_broker: true })
+            Ok(Roll { told: told(&format!("{name} is restarting")), takes_broker: true })
         }
     }
 }
 
-/// Whether an eviction was allowed before the budget was closed for the roll, and its pod is still there.
+/// Returns whether a pod that was evicted before the rolling restart closed the disruption budget still
+/// exists.
 fn is_evicting(handle: &Handle, resolved: &Resolved) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();
@@ -121,8 +124,8 @@ fn is_evicting(handle: &Handle, resolved: &Resolved) -> bool {
     evicted.and_then(Value::as_object).is_some_and(|pods| !pods.is_empty())
 }
 
-/// Takes out how many pods a StatefulSet may update by itself. An apply leaves what another writer has set there, and the API
-/// server refuses it beside `OnDelete`.
+/// Removes `updateStrategy.rollingUpdate` from a StatefulSet. An apply would keep a value set by another
+/// writer, and the API server rejects it together with `OnDelete`.
 pub async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> Result<(), Error> {
     if live.data.pointer("/spec/updateStrategy/rollingUpdate").is_none() {
         return Ok(());

@@ -1,5 +1,6 @@
-//! What the operator remembers of how it has made a cluster's pods. It stands in an annotation of the cluster's ConfigMap, which is
-//! applied before the StatefulSets and outlives one that is made anew. Pure.
+//! Records the image, config and templates that a cluster's pods were created with. The record is an
+//! annotation of the cluster's ConfigMap, which is applied before the StatefulSets and survives their
+//! re-creation.
 
 use kube::ResourceExt as _;
 use kube::core::DynamicObject;
@@ -12,29 +13,30 @@ use super::template_revisions::{self, Templates};
 use super::upgrade::Images;
 use super::validate::Resolved;
 
-/// The annotation.
+/// Name of the annotation.
 pub const RECORD: &str = "milena.dev/pods";
 
-/// How the pods are made.
+/// The image, config and templates of a cluster's pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Their image, and the one before it.
+    /// The current and the previous image.
     pub images: Images,
-    /// All settings, as a properties file.
+    /// The broker config as a properties file.
     pub settings: String,
     /// The template of each StatefulSet.
     pub templates: Templates,
-    /// Those from before the upgrade that is under way: brokers that still run by them do not restart when it goes back.
+    /// The templates from before the current upgrade. Brokers that still use them do not restart on a
+    /// rollback.
     #[serde(default, skip_serializing_if = "Templates::is_empty")]
     pub former: Templates,
 }
 
 impl Record {
-    /// The record in the ConfigMap. Where an earlier release has kept none, what its objects show; where there are none, that of a
-    /// new cluster.
+    /// Reads the record from the ConfigMap. If an earlier release left no record, derives it from the
+    /// existing objects. If there are none, returns the record of a new cluster.
     ///
     /// # Errors
-    /// When a template cannot be written as JSON.
+    /// Fails if a template cannot be serialized.
     pub fn read(
         cluster: &Resolved,
         config_map: Option<&DynamicObject>,

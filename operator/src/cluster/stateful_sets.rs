@@ -1,4 +1,4 @@
-//! A cluster's StatefulSets as they are, one a pool, and their pods.
+//! Reads a cluster's live StatefulSets, one per pool, and their pods.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,11 +19,12 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::OwnedName;
 
-/// The plural under which StatefulSets are kept among a cluster's objects.
+/// The resource name under which StatefulSets are cached.
 pub const STATEFUL_SETS: &str = "statefulsets";
-/// Label of a pod: the revision of the StatefulSet by which it was made.
+/// Pod label with the StatefulSet revision that created the pod.
 const REVISION: &str = "controller-revision-hash";
-/// So long after a pod was to have ended its node is taken for gone. A wrong clock restarts no broker that partitions need.
+/// Time past a pod's deletion deadline after which its node counts as lost. Even with a wrong clock, no
+/// broker that the partitions need is restarted.
 const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The StatefulSets of one cluster, by name.
@@ -31,49 +32,49 @@ const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 pub struct Sets(BTreeMap<String, Arc<DynamicObject>>);
 
 impl Sets {
-    /// Those among a cluster's objects.
+    /// Selects the StatefulSets from a cluster's objects.
     pub fn among(owned: &BTreeMap<OwnedName, Arc<DynamicObject>>) -> Self {
         let sets = owned.iter().filter(|((plural, _), _)| plural == STATEFUL_SETS);
         Self(sets.map(|((_, name), set)| (name.clone(), Arc::clone(set))).collect())
     }
 
-    /// The one of that name.
+    /// Returns the StatefulSet with this name.
     pub fn get(&self, name: &str) -> Option<&DynamicObject> {
         self.0.get(name).map(Arc::as_ref)
     }
 
-    /// All of them, with their names.
+    /// Iterates over the StatefulSets and their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &DynamicObject)> {
         self.0.iter().map(|(name, set)| (name.as_str(), set.as_ref()))
     }
 
-    /// The sum of a field of their statuses, such as `readyReplicas`.
+    /// Returns the sum of a status field, such as `readyReplicas`.
     pub fn total(&self, field: &str) -> i32 {
         self.iter().fold(0, |sum, (_, set)| sum.saturating_add(number(set, &format!("/status/{field}"))))
     }
 
-    /// Whether there are some, and each status speaks of the spec that stands beside it.
+    /// Returns whether there is at least one StatefulSet, and each status reflects the current generation.
     pub fn are_observed(&self) -> bool {
         !self.0.is_empty() && self.iter().all(|(_, set)| is_observed(set))
     }
 
-    /// Whether some pods were made by an earlier revision of their StatefulSet.
+    /// Returns whether any pod belongs to an earlier revision of its StatefulSet.
     pub fn have_old_pods(&self) -> bool {
         self.total("updatedReplicas") < self.total("replicas")
     }
 
-    /// Whether every pod that they are to have is ready.
+    /// Returns whether all desired pods are ready.
     pub fn are_ready(&self) -> bool {
         let is_ready = |set| number(set, "/status/readyReplicas") >= number(set, "/spec/replicas");
         self.iter().all(|(_, set)| is_ready(set))
     }
 
-    /// The name of every pod that they are to have, by broker id.
+    /// Returns the names of all desired pods, by broker id.
     pub fn pod_names(&self) -> BTreeMap<i32, String> {
         self.iter().flat_map(|(name, set)| ids(set).map(move |id| (id, names::pod(name, id)))).collect()
     }
 
-    /// What the decision on the next restart has to know of the pods that were `found`.
+    /// Converts the `found` pods into the input for choosing the next restart.
     pub fn read_pods(&self, found: &[Pod], now: Timestamp) -> Pods {
         let found: BTreeMap<String, &Pod> = found.iter().map(|pod| (pod.name_any(), pod)).collect();
         let mut by_broker = BTreeMap::new();
@@ -85,38 +86,38 @@ impl Sets {
             }
         }
         let ready = by_broker.values().filter(|pod| pod.stage == Stage::Ready).count();
-        // Those that have been ready for `minReadySeconds`.
+        // Available pods have been ready for `minReadySeconds`.
         let settled =
             usize::try_from(self.total("availableReplicas")).is_ok_and(|available| available >= ready);
         Pods { wanted: self.pod_names(), by_broker, settled, stuck: false }
     }
 }
 
-/// The ids of a StatefulSet's brokers.
+/// Returns the ids of a StatefulSet's brokers.
 pub fn ids(set: &DynamicObject) -> Range<i32> {
     let first = number(set, "/spec/ordinals/start");
     first..first.saturating_add(number(set, "/spec/replicas"))
 }
 
-/// Whether Kubernetes has acted on the StatefulSet as it is now.
+/// Returns whether the StatefulSet controller has observed the current generation.
 pub fn is_observed(set: &DynamicObject) -> bool {
     set.data.pointer("/status/observedGeneration").and_then(Value::as_i64)
         >= set.metadata.generation.or(Some(1))
 }
 
-/// The number at that place of a StatefulSet; Kubernetes leaves out 0.
+/// Returns the number at a JSON pointer. Kubernetes omits fields that are 0.
 pub fn number(set: &DynamicObject, pointer: &str) -> i32 {
     let number = set.data.pointer(pointer).and_then(Value::as_i64);
     number.and_then(|number| i32::try_from(number).ok()).unwrap_or(0)
 }
 
-/// The brokers' pods, past every cache: one that is about to go is not to be missed.
+/// Lists the brokers' pods, bypassing the cache so that no terminating pod is missed.
 pub async fn list_pods(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<Pod>, Error> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
     Ok(within(api.list(&build::selected(cluster))).await?.items)
 }
 
-/// Whether the pod serves, and is not about to go.
+/// Returns whether the pod is ready and not terminating.
 pub fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()

@@ -1,4 +1,4 @@
-//! Step five: what people see of a KafkaCluster.
+//! Step 5: writes the status and Events of a KafkaCluster.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -27,60 +27,62 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Summary, summarize};
 
-/// Whether the cluster serves.
+/// Condition type: whether the cluster is available.
 const READY: &str = "Ready";
-/// Whether brokers can use all of their log directories.
+/// Condition type: whether brokers can use all their log directories.
 const LOG_DIRECTORIES: &str = "LogDirectories";
-/// Whether every partition has its newest state, after etcd was restored.
+/// Condition type: whether every partition has recovered its latest state after an etcd restore.
 const RESTORED: &str = "Restored";
-/// Whether the operator leaves the cluster's objects alone; there only while it does.
+/// Condition type: whether reconciliation is paused. Only present while it is.
 const PAUSED: &str = "Paused";
-/// Whether each broker has a node of its own; there only while some share one.
+/// Condition type: whether each broker has its own node. Only present while brokers share a node.
 const APART: &str = "BrokersApart";
-/// Whether disks and traffic of brokers are even; there only where there are several brokers.
+/// Condition type: whether disk usage and traffic are balanced. Only present with several brokers.
 const BALANCED: &str = "Balanced";
 
-/// A condition that is there only while it is false.
+/// A condition that is only present while it is false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// Its type.
+    /// Condition type.
     pub type_: &'static str,
-    /// Its reason.
+    /// Condition reason.
     pub reason: &'static str,
-    /// Its message.
+    /// Condition message.
     pub message: String,
 }
 
-/// What a round has found.
+/// The results of one reconcile.
 #[derive(Default)]
 pub struct Findings {
-    /// The cluster as it was built; none where the round did not get so far, and what the status says of that stays.
+    /// The cluster as it was built. None if the reconcile did not get that far; the related status fields are
+    /// then kept.
     pub built: Option<Resolved>,
-    /// What keeps the cluster from being as its spec says.
+    /// The problem that prevents applying the spec.
     pub problem: Option<Invalid>,
-    /// Conditions on upgrades and volumes.
+    /// Conditions for upgrades and volumes.
     pub notes: Vec<Note>,
-    /// Brokers restart with other settings.
+    /// The state of the rolling restart.
     pub roll: Roll,
-    /// They begin anew on empty disks.
+    /// The state of broker replacements.
     pub replacement: Replacement,
-    /// How clients are served, where the cluster has listeners of its own.
+    /// The resolved listeners, if `spec.listeners` is set.
     pub listeners: Option<Prepared>,
-    /// What keeps a broker from running.
+    /// The reason why a broker is not running.
     pub obstacle: Option<Obstacle>,
 }
 
-/// The verdict of one round.
+/// The content of the `Ready` condition.
 struct Verdict {
     ready: bool,
-    /// Whether there is nothing to worry about: it is good, or on its way.
+    /// Whether the cluster is healthy or making progress, so that the Event is Normal and not a Warning.
     calm: bool,
     reason: &'static str,
     message: String,
 }
 
-/// Writes the status if it differs from what stands there, and an Event where the verdict is new. Nothing where the
-/// specification has changed since `acted_on`: the status would say that the change is in force, and the next round tells.
+/// Writes the status if it changed, and an Event if the reason changed. Does nothing if the spec has changed
+/// since `acted_on`, because the status would claim that the change is applied. The next reconcile reports
+/// it.
 pub async fn report(
     handle: &Handle,
     context: &Context,
@@ -132,7 +134,7 @@ pub async fn report(
     Ok(())
 }
 
-/// The objects stay as they were, and so does what is said of them.
+/// Keeps the status fields that describe objects which this reconcile did not change.
 fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
     let before = cluster.status.clone().unwrap_or_default();
     let stays =
@@ -142,7 +144,8 @@ fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) 
     wanted.schema_registry_url = before.schema_registry_url;
     if is_paused(cluster) {
         let message = format!(
-            "the annotation {} has the operator leave the cluster's objects alone: changes of the spec wait. Elections go on",
+            "reconciliation is paused by the annotation {}: spec changes are not applied. Leader elections \
+             continue",
             names::PAUSED
         );
         wanted.conditions.push(condition(cluster, PAUSED, "True", PAUSED, message));
@@ -150,7 +153,7 @@ fn keep_what_was_built(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) 
     }
 }
 
-/// The condition of type Ready: the first thing that stands in the way.
+/// Computes the `Ready` condition from the first problem found.
 fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Findings) -> Verdict {
     let no = |reason, message| Verdict { ready: false, calm: false, reason, message };
     let soon = |reason, message| Verdict { calm: true, ..no(reason, message) };
@@ -163,7 +166,7 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
             Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
         };
     }
-    // What the spec of a paused cluster asks for is not to be yet.
+    // The spec of a paused cluster is not applied, so compare with the StatefulSets.
     let wanted = match is_paused(cluster) && sets.are_observed() {
         true => i32::try_from(sets.pod_names().len()).unwrap_or(i32::MAX),
         false => cluster.spec.broker_count(),
@@ -177,7 +180,7 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
     }
     if ready < wanted {
         let pods = format!("kubectl get pods -l {}={}", names::CLUSTER, cluster.name_any());
-        let message = format!("{ready} of {wanted} brokers serve; see the pods: {pods}");
+        let message = format!("{ready} of {wanted} brokers are ready; check the pods: {pods}");
         return match reason_before(cluster) {
             None | Some("Scaling" | "Starting" | "PodsRefused") => soon("Starting", message),
             Some("RollingUpdate") => soon("RollingUpdate", message),
@@ -186,22 +189,23 @@ fn judge(cluster: &KafkaCluster, summary: &Summary, sets: &Sets, findings: &Find
     }
     if summary.held > 0 {
         let message = format!(
-            "{} partitions have no leader until their newest state is put back: see the condition {RESTORED}",
+            "{} partitions have no leader until their latest state is recovered: see the {RESTORED} \
+             condition",
             summary.held
         );
         return no("Restoring", message);
     }
     if summary.offline > 0 {
         let message = format!(
-            "{} partitions have no leader; see which topics are not ready: kubectl get kafkatopics",
+            "{} partitions have no leader; to find the affected topics, run: kubectl get kafkatopics",
             summary.offline
         );
         return no("OfflinePartitions", message);
     }
-    Verdict { ready: true, calm: true, reason: "Ready", message: format!("all {wanted} brokers serve") }
+    Verdict { ready: true, calm: true, reason: "Ready", message: format!("all {wanted} brokers are ready") }
 }
 
-/// The reason that stands in the status.
+/// Returns the reason of the current `Ready` condition.
 fn reason_before(cluster: &KafkaCluster) -> Option<&str> {
     condition_before(cluster, READY).map(|before| before.reason.as_str())
 }
@@ -212,19 +216,21 @@ pub(super) fn condition_before<'a>(cluster: &'a KafkaCluster, type_: &str) -> Op
 
 fn scaling_down(cluster: &Resolved, summary: &Summary) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
-    format!("{runs} brokers go on running until {wanted} have all partitions: {}", drain::progress(summary))
+    format!(
+        "{runs} brokers keep running until all partitions have moved to the remaining {wanted}: {}",
+        drain::progress(summary)
+    )
 }
 
 fn scale_down_blocked(cluster: &Resolved, why: &str) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
     if cluster.pools.wanted.len() + cluster.pools.retiring.len() > 1 {
         return format!(
-            "the spec asks for {wanted} brokers, but {runs} go on running: {why}; or set brokers and pools back"
+            "cannot scale down from {runs} to {wanted} brokers: {why}; or revert spec.brokers and \
+             spec.pools"
         );
     }
-    format!(
-        "spec.brokers is {wanted}, but {runs} brokers go on running: {why}; or set spec.brokers back to {runs}"
-    )
+    format!("cannot scale down from {runs} to {wanted} brokers: {why}; or set spec.brokers back to {runs}")
 }
 
 fn status(
@@ -290,7 +296,7 @@ fn ready(cluster: &KafkaCluster, verdict: &Verdict) -> Condition {
     condition(cluster, READY, value, verdict.reason, verdict.message.clone())
 }
 
-/// The condition of type LogDirectories, which is there only while brokers cannot serve all that they hold.
+/// Returns the `LogDirectories` condition, which is only present while brokers cannot serve some partitions.
 fn trouble(cluster: &KafkaCluster, troubled: &BTreeMap<i32, Option<usize>>) -> Option<Condition> {
     let (first, _) = troubled.first_key_value()?;
     let told = troubled.iter().map(|(id, count)| match count {
@@ -299,14 +305,15 @@ fn trouble(cluster: &KafkaCluster, troubled: &BTreeMap<i32, Option<usize>>) -> O
     });
     let pod = cluster.spec.pod_name(&cluster.name_any(), *first);
     let message = format!(
-        "{}: a log directory failed, or logs in it cannot be opened; others lead them where they can. The log of the \
-         broker says which and why (kubectl logs {pod}); mend the disk, then delete the pod",
+        "{}: a log directory failed, or logs in it cannot be opened. Other replicas take over where \
+         possible. Find the cause in the broker's log (kubectl logs {pod}), fix the disk, then delete the \
+         pod",
         told.collect::<Vec<_>>().join("; ")
     );
     Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))
 }
 
-/// The condition of type Restored, which is there only while partitions wait for their newest state.
+/// Returns the `Restored` condition, which is only present while partitions wait for their latest state.
 fn restored(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     if summary.held == 0 && !summary.declared {
         return None;
@@ -314,13 +321,13 @@ fn restored(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let ids: Vec<String> = summary.awaited.iter().map(ToString::to_string).collect();
     let (held, ids) = (summary.held, ids.join(","));
     let (reason, message) = match ids.is_empty() {
-        true => ("PuttingBack", format!("the newest state of {held} partitions is about to be put back")),
+        true => ("PuttingBack", format!("recovering the latest state of {held} partitions")),
         false => {
             let name = cluster.name_any();
             let message = format!(
-                "{held} partitions have no leader until every replica has said which state it remembers; waiting for broker \
-                 {ids}. Start it; or give up what it alone knows: kubectl annotate --overwrite kafkacluster {name} \
-                 {}=\"true without={ids}\"",
+                "{held} partitions have no leader until every replica has reported its last known state; \
+                 waiting for broker {ids}. Start the broker, or continue without it and lose any state that \
+                 only it has: kubectl annotate --overwrite kafkacluster {name} {}=\"true without={ids}\"",
                 names::RESTORED
             );
             ("WaitingForBrokers", message)
@@ -329,16 +336,19 @@ fn restored(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     Some(condition(cluster, RESTORED, "False", reason, message))
 }
 
-/// The condition by which brokers no longer believe Leases who belongs to the cluster. It stays: a broker that starts is not known yet.
+/// Returns the `Members` condition, which tells brokers to stop trusting Leases for membership. Once set it
+/// stays, because a starting broker is briefly unregistered.
 fn known_members(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());
-        let message = format!("brokers and the operator know each other by the KafkaPartitions {object}");
+        let message = format!(
+            "brokers and the operator authenticate each other with the keys in the KafkaPartitions {object}"
+        );
         condition(cluster, members::CONDITION, "True", "Known", message)
     })
 }
 
-/// The time of the transition stays while the status does.
+/// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
 pub(super) fn condition(
     cluster: &KafkaCluster,
     type_: &str,
@@ -359,16 +369,16 @@ pub(super) fn condition(
     }
 }
 
-/// To the second, as the API server keeps times.
+/// Returns the current time in whole seconds, as the API server stores it.
 fn now() -> Time {
     let now = Timestamp::now();
     Time(Timestamp::from_second(now.as_second()).unwrap_or(now))
 }
 
-/// The condition of type Balanced.
+/// Returns the `Balanced` condition.
 fn balanced(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let standing = summary.balance.as_ref()?;
-    // An operator that takes over writes no status just to say that it does not know yet.
+    // A new leader keeps the previous condition until it has its own measurements.
     if let Some(before) = condition_before(cluster, BALANCED).filter(|_| standing.is_passing()) {
         return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
     }

@@ -1,7 +1,9 @@
-//! A new operator restarts no broker. Each way in which a release has written the pod template is an edition, and a StatefulSet
-//! keeps its edition until its brokers restart for another reason. Pure.
+//! Keeps an operator upgrade from restarting brokers. Every pod template layout that a release has used is a
+//! *revision* (`edition` in the stored record). A StatefulSet keeps its revision until its brokers restart
+//! for another reason.
 //!
-//! To change the template: add an edition, make the change depend on it, and leave the earlier ones as they are.
+//! To change the template, add a revision, make the change conditional on it, and leave earlier revisions
+//! unchanged.
 
 use std::collections::BTreeMap;
 
@@ -19,27 +21,28 @@ use super::validate::Resolved;
 use crate::brokers::CONTAINER;
 use crate::hash::fnv1a;
 
-/// Brokers spread over zones: the releases 0.1.0.
+/// Spreads brokers across zones. Used by the 0.1.0 releases.
 const FIRST: u8 = 1;
-/// They spread over nodes, too.
+/// Also spreads brokers across nodes.
 pub const OVER_NODES: u8 = 2;
-/// They request CPU and memory, name their image, have the operator's pull secrets, and on OpenShift no fixed user.
+/// Adds resource requests, the image annotation and the operator's pull Secrets, and omits the fixed user on
+/// OpenShift.
 pub const WITH_REQUESTS: u8 = 3;
-/// The edition of new pods.
+/// The revision of new pods.
 const NEWEST: u8 = WITH_REQUESTS;
 
-/// What a pod template depends on besides the KafkaCluster.
+/// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Basis {
-    /// Its edition.
+    /// The template revision.
     pub edition: u8,
-    /// The settings that need a restart, as the release that wrote it saw that.
+    /// The config entries that require a restart, according to the release that wrote the template.
     pub restart_settings: String,
 }
 
 impl Basis {
-    /// That of new pods with these settings.
+    /// Returns the inputs for new pods with this config.
     pub fn newest(config: &Config) -> Self {
         Self { edition: NEWEST, restart_settings: build::restart_settings(&build::properties(config)) }
     }
@@ -53,16 +56,17 @@ pub struct Template {
     hash: String,
 }
 
-/// Templates by the names of their StatefulSets.
+/// Templates by StatefulSet name.
 pub type Templates = BTreeMap<String, Template>;
 
-/// Gives each pool the basis by which its pods stay as they are, or else the newest, and notes that in the cluster's record.
+/// Gives each pool the revision that leaves its pods unchanged, or else the newest revision, and updates the
+/// rollout record.
 ///
 /// # Errors
-/// When a template cannot be written as JSON.
+/// Fails if a template cannot be serialized.
 pub fn choose(cluster: &mut Resolved, before: &Record, live: &Sets) -> Result<(), serde_json::Error> {
     let settings = build::properties(&cluster.spec.config);
-    // Both by today's rule: which settings need a restart differs between releases.
+    // Compare both by the current rules, because the keys that require a restart differ between releases.
     let have_same_settings = build::restart_settings(&before.settings) == build::restart_settings(&settings);
     let mut templates = Templates::new();
     let mut pools = std::mem::take(&mut cluster.pools.wanted);
@@ -88,12 +92,14 @@ pub fn choose(cluster: &mut Resolved, before: &Record, live: &Sets) -> Result<()
     Ok(())
 }
 
-/// OpenShift has refused them for their fixed user, and there is none that would restart.
+/// Returns whether a StatefulSet has no pods. On OpenShift they were then rejected for their fixed user, and
+/// a new template restarts nothing.
 fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }
 
-/// The basis with which the template comes out as it was last applied, or as it was before an upgrade that goes back.
+/// Returns the inputs that reproduce the last applied template, or the template from before an upgrade that
+/// is being rolled back.
 fn unchanged_basis(
     cluster: &Resolved,
     pool: &Pool,
@@ -107,10 +113,10 @@ fn unchanged_basis(
     Ok(None)
 }
 
-/// The templates of StatefulSets that an operator made which kept no record.
+/// Derives the templates of StatefulSets that were created by an operator without a rollout record.
 ///
 /// # Errors
-/// When a template cannot be written as JSON.
+/// Fails if a template cannot be serialized.
 pub fn unrecorded(cluster: &Resolved, live: &Sets) -> Result<Templates, serde_json::Error> {
     let found = cluster.pools.wanted.iter().filter_map(|pool| Some((pool, basis_of(live.get(&pool.set)?)?)));
     found
@@ -118,7 +124,7 @@ pub fn unrecorded(cluster: &Resolved, live: &Sets) -> Result<Templates, serde_js
         .collect()
 }
 
-/// The basis of a StatefulSet, by what each edition has added.
+/// Infers the revision of a StatefulSet from the fields that each revision added.
 pub fn basis_of(set: &DynamicObject) -> Option<Basis> {
     let template = set.data.pointer("/spec/template")?;
     let annotations = template.pointer("/metadata/annotations")?;
@@ -133,7 +139,7 @@ pub fn basis_of(set: &DynamicObject) -> Option<Basis> {
     Some(Basis { edition, restart_settings })
 }
 
-/// The image of a StatefulSet's brokers.
+/// Returns the broker image of a StatefulSet.
 pub fn image_of(set: &DynamicObject) -> Option<&str> {
     let containers = set.data.pointer("/spec/template/spec/containers")?.as_array()?;
     let is_broker = |one: &&Value| one.get("name").and_then(Value::as_str) == Some(CONTAINER);

@@ -1,4 +1,4 @@
-//! The pure steps: validate, build, and the decision to apply.
+//! Tests of the steps without I/O: validate, build and diff.
 
 mod pods;
 mod pools;
@@ -48,7 +48,7 @@ pub fn resolved(spec: Value) -> Resolved {
     validate_new(&cluster(spec)).unwrap()
 }
 
-/// These StatefulSets, as if they were there.
+/// Treats these StatefulSets as live.
 fn live(all: impl IntoIterator<Item = DynamicObject>) -> Sets {
     let named = |set: DynamicObject| ((STATEFUL_SETS.to_owned(), set.name_any()), Arc::new(set));
     Sets::among(&all.into_iter().map(named).collect())
@@ -141,7 +141,7 @@ fn listeners_change_services_and_rights_and_no_pod() {
     assert_eq!(
         otherwise.data["rules"],
         rules(&before),
-        "an operator with the roles of before grants what it did"
+        "an operator with older RBAC roles grants the same permissions as before"
     );
 }
 
@@ -214,7 +214,7 @@ fn zookeeper_is_there_for_those_who_ask_for_it() {
     assert_eq!(added[0].as_ref().unwrap()["value"], json!("0.0.0.0:2181"));
     assert_eq!(added[1].as_ref().unwrap()["containerPort"], json!(2181));
     assert_eq!(template, without);
-    // The API server refuses it first, where its definitions are as new as the operator.
+    // Up-to-date CRDs already reject this in the API server.
     let both = cluster(
         json!({ "storage": { "size": "1Gi" }, "zookeeper": {}, "authorization": { "type": "simple" } }),
     );
@@ -243,7 +243,7 @@ fn settings_of_one_group_are_checked_and_restart_nobody() {
     assert!(refused.message.starts_with(says), "{refused}");
 }
 
-/// Names and sizes of the claim templates, names and paths of the broker's mounts, and its log directories.
+/// Returns the names and sizes of the claim templates, the broker's mounts, and its log directories.
 fn storage_of(set: &DynamicObject) -> Value {
     let spec = &set.data["spec"];
     let container = &spec["template"]["spec"]["containers"][0];
@@ -302,7 +302,7 @@ fn what_cannot_be_built_is_said() {
     }
 }
 
-/// What the API server would make of an apply: the annotation, and a field with a default.
+/// Simulates an apply by adding the hash annotation and a defaulted field.
 fn applied(desired: &DynamicObject) -> DynamicObject {
     let mut live = desired.clone();
     live.annotations_mut().insert(names::APPLIED.to_owned(), diff::text(diff::hash(desired)));
@@ -317,11 +317,11 @@ fn what_is_right_is_not_applied() {
     let sent = diff::hash(&desired);
     let live = applied(&desired);
     assert_eq!(decide(&desired, sent, None, None), Some(Reason::Absent));
-    // After a start of the operator, and later.
+    // First after an operator restart, then with a recorded apply.
     assert_eq!(decide(&desired, sent, Some(&live), None), None);
     let last = Applied { sent, got: diff::fingerprint(&live) };
     assert_eq!(decide(&desired, sent, Some(&live), Some(last)), None);
-    // Neither a status nor a note of another controller is an edit.
+    // A status or another controller's annotation is not an edit.
     let mut noted = live.clone();
     noted.data["status"] = json!({ "replicas": 3 });
     noted.annotations_mut().insert("deployment.kubernetes.io/revision".to_owned(), "1".to_owned());
@@ -347,7 +347,11 @@ fn edits_are_put_back_and_wishes_applied() {
     edit(&|set| set.metadata.owner_references = None);
     for edited in &edits {
         assert_eq!(decide(&desired, sent, Some(edited), Some(last)), Some(Reason::Edited));
-        assert_eq!(decide(&desired, sent, Some(edited), None), Some(Reason::Edited), "found at a start");
+        assert_eq!(
+            decide(&desired, sent, Some(edited), None),
+            Some(Reason::Edited),
+            "detected after an operator restart"
+        );
         assert!(diff::is_put_back(Reason::Edited, true, Some(edited), &live));
     }
     let more = stateful_set(json!({ "brokers": 4, "storage": { "size": "1Gi" } }));
@@ -375,7 +379,7 @@ fn nobody_is_told_of_what_was_not_put_back() {
         "kubectl rollout restart"
     );
     assert!(!diff::is_put_back(Reason::Absent, false, None, &live), "it is new");
-    assert!(diff::is_put_back(Reason::Absent, true, None, &live), "somebody has deleted it");
+    assert!(diff::is_put_back(Reason::Absent, true, None, &live), "it was deleted");
 }
 
 #[test]

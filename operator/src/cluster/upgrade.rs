@@ -1,5 +1,5 @@
-//! Brokers take a new image: within the cluster's hours, when it is its turn, one broker first, and back again if that one does not
-//! get in sync.
+//! Upgrades the broker image. An upgrade waits for a maintenance window and a free upgrade slot, starts with
+//! one broker, and rolls back if that broker does not get in sync.
 
 mod decide;
 mod windows;
@@ -24,31 +24,32 @@ use decide::{Asked, Brokers, Progress};
 pub use decide::Images;
 pub use windows::Windows;
 
-/// Whether brokers run the image that is asked for; there only while they do not.
+/// Condition type: whether brokers run the desired image. Only present while they do not.
 pub const UPGRADED: &str = "Upgraded";
-/// How often the clock is looked at outside the cluster's hours.
+/// Polling interval outside the maintenance windows.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What is remembered from round to round. A new operator waits for the first broker anew.
+/// State that is kept between reconciles. After an operator restart, the timeout for the first broker starts
+/// over.
 #[derive(Default)]
 pub struct Memory {
     turn: Option<UpgradeSlot>,
-    /// Since when a broker with the new image is not in sync.
+    /// Since when a broker with the new image has been out of sync.
     waits_since: Option<Instant>,
 }
 
-/// How an upgrade stands.
+/// The state of an upgrade.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The condition of type Upgraded.
+    /// The `Upgraded` condition.
     pub note: Option<Note>,
-    /// It has begun and has to rest: no further broker restarts.
+    /// Whether the upgrade has started but is suspended, so that no further broker may restart.
     pub rests: bool,
-    /// When to look again if nothing happens.
+    /// Delay until the next reconcile if no event arrives.
     pub next_look: Option<Duration>,
 }
 
-/// Decides which image the pod templates have, and puts that into the cluster's record.
+/// Chooses the image for the pod templates and stores it in the rollout record.
 pub async fn step(
     context: &Context,
     observed: &Observed,
@@ -95,19 +96,20 @@ pub async fn step(
     Ok(outcome)
 }
 
-/// Whether a broker serves, and all were made from the templates as they are.
+/// Returns whether at least one broker is ready and all pods use the current templates.
 fn has_served(sets: &Sets) -> bool {
     sets.are_observed() && !sets.have_old_pods() && sets.total("readyReplicas") > 0
 }
 
-/// By the pods' annotation: a webhook may have put another registry before a container's image.
+/// Counts brokers by the image annotation of their pods, because a webhook may have rewritten the container's
+/// registry.
 fn count_brokers(cluster: &Resolved, pods: &[Pod], image: &str) -> Brokers {
     let mut brokers = Brokers::default();
     for name in
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
         let pod = pods.iter().find(|pod| pod.name_any() == name);
-        // One that is missing will have it, unless admission refuses the image.
+        // A missing pod will get the image, unless admission rejects it.
         let has_it =
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;
@@ -121,7 +123,7 @@ const FOR_WINDOW: &str = "WaitingForWindow";
 
 fn wait_for_window(cluster: &Resolved) -> Option<decide::Wait> {
     let opens = cluster.windows.next_opening(Timestamp::now())?;
-    Some((FOR_WINDOW, format!("the next hours of spec.upgrade.windows begin {opens}")))
+    Some((FOR_WINDOW, format!("the next window in spec.upgrade.windows opens {opens}")))
 }
 
 fn acquire_slot(
@@ -133,7 +135,10 @@ fn acquire_slot(
     held.map_or_else(|| context.upgrade_slots.take(name, most), Ok).map_err(|others| {
         (
             "WaitingForOtherClusters",
-            format!("spec.upgrade.maxClusters is {most}, and {} upgrades", others.join(", ")),
+            format!(
+                "spec.upgrade.maxClusters is {most}, and these clusters are upgrading: {}",
+                others.join(", ")
+            ),
         )
     })
 }
@@ -143,11 +148,12 @@ fn describe(cluster: &Resolved, images: &Images, progress: Progress, brokers: Br
     let former = images.good.as_deref().unwrap_or_default();
     let (reason, message) = match progress {
         Progress::Done => return None,
-        Progress::Waiting((reason, why)) => (reason, format!("brokers are to take {image}: {why}")),
+        Progress::Waiting((reason, why)) => (reason, format!("waiting to upgrade to {image}: {why}")),
         Progress::FirstBroker => (
             "FirstBroker",
             format!(
-                "one broker takes {image} first, and goes back to {former} if it is not in sync within {seconds} s"
+                "upgrading one broker to {image} first; it is rolled back to {former} if it is not in sync \
+                 within {seconds} s"
             ),
         ),
         Progress::Rolling => (
@@ -157,8 +163,9 @@ fn describe(cluster: &Resolved, images: &Images, progress: Progress, brokers: Br
         Progress::RolledBack => (
             "RolledBack",
             format!(
-                "the first broker with {image} was not in sync within {seconds} s, and brokers stay with {former}. Name \
-                 another image, or try this one again: kubectl annotate --overwrite kafkacluster {} {}=\"$(date)\"",
+                "rolled back to {former}, because the first broker with {image} was not in sync within \
+                 {seconds} s. Set a different image, or retry: kubectl annotate --overwrite kafkacluster {} \
+                 {}=\"$(date)\"",
                 cluster.name,
                 names::RETRY_UPGRADE
             ),

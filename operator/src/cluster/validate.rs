@@ -1,4 +1,4 @@
-//! Step two: from what the user wrote to what can be built. Pure; everything is resolved here.
+//! Step 2: validates a KafkaCluster and resolves all defaults. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -18,38 +18,38 @@ use crate::api::owner;
 use crate::context::Defaults;
 use crate::ownership::Owner;
 
-/// Longest name of a KafkaCluster, and of a StatefulSet: the StatefulSet controller puts it, with a hash of ten characters, into a
-/// label of the pods, and labels end at 63.
+/// Maximum name length of a KafkaCluster or StatefulSet. The StatefulSet controller puts the name and a
+/// 10-character hash into a pod label, and label values have at most 63 characters.
 pub const MAX_NAME: usize = 52;
 
-/// A KafkaCluster that can be built.
+/// A validated KafkaCluster with resolved defaults.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// Its name, and the prefix of all its objects' names.
+    /// Name of the cluster, and prefix of the names of all its objects.
     pub name: String,
-    /// Its namespace.
+    /// Namespace of the cluster.
     pub namespace: String,
-    /// Its uid, for owner references.
+    /// UID of the cluster, for owner references.
     pub uid: String,
-    /// The specification, as it was written, without what cannot be.
+    /// The spec, without parts that cannot be applied.
     pub spec: KafkaClusterSpec,
-    /// Its StatefulSets, and their brokers.
+    /// The StatefulSets and their brokers.
     pub pools: Pools,
-    /// The image that brokers are to have in the end.
+    /// The desired broker image.
     pub wanted_image: String,
-    /// When they take a new one.
+    /// The upgrade policy.
     pub upgrade: Upgrade,
-    /// The hours of that.
+    /// The parsed maintenance windows.
     pub windows: Windows,
-    /// How its pods are made now.
+    /// The image, config and templates for its pods.
     pub record: Record,
-    /// The platform gives each pod its user and groups, and refuses others.
+    /// Whether the platform assigns user and group ids to pods and rejects other ids.
     pub assigns_users: bool,
-    /// It has a KafkaMirror, or had one lately.
+    /// Whether the cluster has, or recently had, a KafkaMirror.
     pub has_mirrors: bool,
-    /// What the operator was installed with.
+    /// The operator's defaults.
     pub defaults: Defaults,
-    /// Why `spec.zookeeper` is left out, where it is.
+    /// Why `spec.zookeeper` is ignored, if it is.
     pub without_zookeeper: Option<String>,
 }
 
@@ -57,9 +57,9 @@ pub struct Resolved {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Invalid {
-    /// The reason, as a condition names it.
+    /// Condition reason.
     pub reason: &'static str,
-    /// What is wrong, and what to do.
+    /// What is wrong and how to fix it.
     pub message: String,
 }
 
@@ -68,14 +68,14 @@ impl Invalid {
         Self { reason, message }
     }
 
-    /// A field of the spec is wrong.
+    /// Returns an error for an invalid spec field.
     pub fn spec(message: String) -> Self {
         Self::new("InvalidSpec", message)
     }
 }
 
 impl Resolved {
-    /// The KafkaCluster as the owner of Secrets.
+    /// Returns the KafkaCluster as an owner of Secrets.
     pub fn owner(&self) -> Owner {
         Owner {
             namespace: self.namespace.clone(),
@@ -84,38 +84,39 @@ impl Resolved {
         }
     }
 
-    /// The ids of the brokers that run.
+    /// Returns the ids of the brokers to run.
     pub fn brokers(&self) -> impl Iterator<Item = i32> {
         self.pools.pods.keys().copied()
     }
 
-    /// The image of new pods.
+    /// Returns the image for new pods.
     pub fn image(&self) -> &str {
         &self.record.images.current
     }
 
-    /// Listeners by which clients come from inside the Kubernetes cluster.
+    /// Returns the listeners for clients inside the Kubernetes cluster.
     pub fn internal_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.spec.listeners.iter().flatten().filter(|listener| listener.kind == ListenerType::Internal)
     }
 
-    /// Listeners by which clients come from outside the Kubernetes cluster.
+    /// Returns the listeners for clients outside the Kubernetes cluster.
     pub fn outside_listeners(&self) -> impl Iterator<Item = &Listener> {
         let listeners = self.spec.listeners.iter().flatten();
         listeners.filter(|listener| listener.kind != ListenerType::Internal)
     }
 
-    /// Whether a broker that the spec takes away has to stay.
+    /// Returns whether a broker that was removed from the spec must keep running.
     pub fn scale_down_blocked(&self) -> bool {
         let wanted = self.spec.broker_ids();
         self.brokers().any(|id| !wanted.contains(&id))
     }
 }
 
-/// Checks a KafkaCluster and fills in what it leaves open. It has the `live` StatefulSets, and partitions on the brokers `in_use`.
+/// Validates a KafkaCluster and fills in defaults. `live` are its existing StatefulSets, and `in_use` the
+/// brokers that hold partitions.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// The first problem found.
 pub fn validate(
     cluster: &KafkaCluster,
     defaults: &Defaults,
@@ -136,22 +137,24 @@ pub fn validate(
     let upgrade = spec.upgrade.clone().unwrap_or_else(Upgrade::at_once);
     let windows = Windows::of(&upgrade).map_err(|error| Invalid::spec(format!("spec.upgrade.{error}")))?;
     if spec.zookeeper.is_some() && spec.authorization.is_some() {
-        let message = "spec.zookeeper and spec.authorization exclude each other: tools that ask ZooKeeper do not say who \
-                       they are; leave spec.zookeeper out, and use tools with --bootstrap-server";
+        let message = "spec.zookeeper and spec.authorization are mutually exclusive, because ZooKeeper clients do not \
+             authenticate; remove spec.zookeeper and run tools with --bootstrap-server";
         return Err(Invalid::spec(message.to_owned()));
     }
     for listener in spec.listeners.iter().flatten().filter(|one| one.kind != ListenerType::Internal) {
-        // The first port is for all brokers, and each has one after it.
+        // The listener's port is the bootstrap port, followed by one port per broker.
         let (name, port, ports) =
             (&listener.name, listener.port, spec.broker_ids().last().map_or(0, |id| id + 1));
         if i32::from(port) + ports > i32::from(u16::MAX) {
             return Err(Invalid::spec(format!(
-                "spec.listeners[{name}]: the brokers need {ports} ports above {port}, and there are none above {}",
+                "spec.listeners[{name}]: the brokers need {ports} ports above {port}, but the highest port \
+                 is {}",
                 u16::MAX
             )));
         }
         if name == "broker" && build::has_service_for_each_broker(listener) {
-            let message = "spec.listeners[broker]: its Services would have the names of the brokers' own; use another name";
+            let message = "spec.listeners[broker]: its Services would have the same names as the per-broker Services; \
+                 use a different listener name";
             return Err(Invalid::spec(message.to_owned()));
         }
     }
@@ -190,7 +193,8 @@ pub fn validate(
     })
 }
 
-/// A Service's name begins with a letter and has no dots (RFC 1035), and one of ours has the cluster's name.
+/// Checks that the name is a valid Service name (RFC 1035), because the headless Service is named after the
+/// cluster.
 fn check_name(name: &str) -> Result<(), Invalid> {
     let legal = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase());
@@ -199,8 +203,8 @@ fn check_name(name: &str) -> Result<(), Invalid> {
     }
     let host = names::headless_service(name);
     let message = format!(
-        "the name cannot be that of a Service ({host}): use at most {MAX_NAME} lower case letters, digits and \
-         hyphens, with a letter first; create the KafkaCluster anew under such a name"
+        "the name is not a valid Service name ({host}): it must start with a letter and have at most \
+         {MAX_NAME} lowercase letters, digits and hyphens; re-create the KafkaCluster with a valid name"
     );
     Err(Invalid::new("InvalidName", message))
 }

@@ -1,5 +1,5 @@
-//! Volumes follow the KafkaCluster as far as they can. Claims are grown one by one. A StatefulSet's claim templates cannot change:
-//! it is made anew around its running pods.
+//! Applies storage changes as far as possible. PVCs are expanded one by one. A StatefulSet's claim templates
+//! are immutable, so the StatefulSet is re-created while its pods keep running.
 
 mod claims;
 
@@ -27,32 +27,32 @@ use crate::error::Error;
 
 use claims::{Like, Survey};
 
-/// Whether the cluster is as the object says, or will be; there only while it is not.
+/// Condition type: whether the whole spec is or will be applied. Only present while it is false.
 pub const SPEC_APPLIED: &str = "SpecApplied";
-/// Whether volumes have the size that their claims ask for; there only while they do not.
+/// Condition type: whether volumes have their requested size. Only present while it is false.
 pub const VOLUMES_RESIZED: &str = "VolumesResized";
-/// Claims that were as they should be are read again after so long at the latest.
+/// Maximum age of the cached PVCs.
 const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
-/// Claims as they were last read, while nothing was under way with them. They are not watched.
+/// The last listed PVCs, cached while no change is in progress. PVCs are not watched.
 #[derive(Default)]
 pub struct Memory(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
 
-/// How the volumes stand.
+/// The state of the volumes.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Why they do not grow.
+    /// Why the volumes cannot be expanded.
     pub refused: Option<Invalid>,
     /// Conditions.
     pub notes: Vec<Note>,
-    /// Brokers whose file systems grow only at a restart, and since when they wait for it.
+    /// Brokers that must restart for their file systems to grow, and since when they have been waiting.
     pub to_restart: BTreeMap<i32, Timestamp>,
-    /// Something is under way that no watch tells of.
+    /// Whether a change is in progress, which requires polling.
     pub goes_on: bool,
 }
 
-/// Resizes claims, and leaves in each pool what its claim templates are to say.
+/// Resizes PVCs, and sets each pool's storage to the values for its claim templates.
 pub async fn step(
     context: &Context,
     observed: &Observed,
@@ -76,12 +76,15 @@ pub async fn step(
         let survey = Survey::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
-            // A size that no volume has reached may be taken back.
+            // The size can be lowered again as long as the volumes have not reached it.
             let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {
                 let (field, size) = (&pool.storage_field, &pool.storage.size.0);
-                stay.push(format!("{field}.size is {size}, and volumes of {} do not shrink", template.size));
+                stay.push(format!(
+                    "{field}.size is {size}, but the existing volumes of {} cannot shrink",
+                    template.size
+                ));
             }
             if refused.is_some() || is_smaller && is_reached {
                 pool.storage.size = Quantity(template.size);
@@ -104,13 +107,13 @@ pub async fn step(
     Ok(outcome)
 }
 
-/// All claims of the cluster's brokers.
+/// Lists the PVCs of the cluster's brokers.
 pub async fn list(context: &Context, cluster: &Resolved) -> Result<Vec<PersistentVolumeClaim>, Error> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &cluster.namespace);
     Ok(within(api.list(&build::selected(&cluster.name))).await?.items)
 }
 
-/// Has claims ask for another size; says why not, where they may not grow.
+/// Patches the requested size of PVCs. Returns the reason if an expansion is rejected.
 async fn resize(
     context: &Context,
     api: &Api<PersistentVolumeClaim>,
@@ -123,11 +126,12 @@ async fn resize(
             Patch::Merge(json!({ "spec": { "resources": { "requests": { "storage": resize.size } } } }));
         match within(api.patch(&resize.claim, &by_operator(), &patch)).await {
             Ok(_) | Err(Error::NotFound) => {}
-            // Before Kubernetes 1.32 a claim cannot ask for less; the volume is as large as it is to be.
+            // Before Kubernetes 1.32, a PVC's request cannot be lowered. The volume is already large enough.
             Err(Error::Refused(_)) if !resize.is_growth => {}
             Err(Error::Refused(why)) => {
                 let message = format!(
-                    "the volumes stay as they are, set {}.size back or use a storage class that allows expansion: {why}",
+                    "the volumes cannot be expanded; revert {}.size or use a StorageClass that allows \
+                     volume expansion: {why}",
                     pool.storage_field
                 );
                 return Ok(Some(Invalid { reason: "StorageNotResized", message }));
@@ -147,17 +151,17 @@ fn more_than_asked(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> Option<
     let (wanted, has) = (own.unwrap_or(&spec.storage).volumes, pool.storage.volumes);
     (has > wanted).then(|| {
         format!(
-            "{}.volumes is {wanted}, and none of the {has} is taken away, for records lie on each",
+            "{}.volumes is {wanted}, but all {has} volumes are kept because each holds data",
             pool.storage_field
         )
     })
 }
 
-/// Makes way for a StatefulSet with other claim templates than the `live` one has: that is deleted alone, its pods run on, and the
-/// new one takes them in.
+/// Deletes the `live` StatefulSet if its claim templates differ from `desired`. Its pods are orphaned and
+/// keep running, and the new StatefulSet adopts them.
 ///
 /// # Errors
-/// [`Error::Conflict`] while that is under way.
+/// [`Error::Conflict`] while the deletion is in progress.
 pub async fn make_way(
     context: &Context,
     cluster: &Resolved,
@@ -173,16 +177,21 @@ pub async fn make_way(
         (Api::namespaced(context.client.clone(), &cluster.namespace), live.name_any());
     let policy = live.data.pointer("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
     if policy.and_then(Value::as_str) == Some("Delete") {
-        // Kubernetes must not make it the owner of a claim again in the moment in which it goes: the claim would go with it.
+        // Switch to `Retain` first. Otherwise Kubernetes could make the StatefulSet a PVC's owner again
+        // during the deletion, and garbage collect the PVC.
         let retain =
             json!({ "spec": { "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain" } } });
         within(api.patch(&name, &by_operator(), &Patch::Merge(retain))).await?;
     } else if live.metadata.deletion_timestamp.is_none() && stateful_sets::is_observed(live) {
-        tracing::info!(namespace = cluster.namespace, name, "making a StatefulSet anew for other volumes");
+        tracing::info!(
+            namespace = cluster.namespace,
+            name,
+            "re-creating a StatefulSet to change its volume claim templates"
+        );
         let orphan = DeleteParams { propagation_policy: Some(PropagationPolicy::Orphan), ..as_read(live) };
         within(api.delete(&name, &orphan)).await?;
         let note = format!(
-            "{} of {} for each broker; the StatefulSet is made anew around the running pods",
+            "{} of {} per broker; re-creating the StatefulSet while its pods keep running",
             if count(desired) == 1 { "A volume".to_owned() } else { format!("{} volumes", count(desired)) },
             wanted.size
         );
@@ -195,7 +204,8 @@ pub async fn make_way(
     Err(Error::Conflict)
 }
 
-/// A claim that the former template made and that never got a volume cannot change, and holds nothing: it goes with its pod.
+/// Deletes unbound PVCs from the old template, and their pods. Such a PVC cannot be modified and holds no
+/// data.
 async fn delete_unbound_claims(
     context: &Context,
     cluster: &Resolved,
@@ -218,7 +228,7 @@ async fn delete_unbound_claims(
     Ok(())
 }
 
-/// The claims with the logs of the broker in that pod.
+/// Returns the PVCs of a pod's log volumes.
 pub fn of_pod<'a>(
     all: &'a [PersistentVolumeClaim],
     pod: &str,
@@ -230,7 +240,7 @@ pub fn of_pod<'a>(
     })
 }
 
-/// Deletes an object only as it was when it was read.
+/// Returns delete parameters that require the object to be unchanged since it was read.
 fn as_read(object: &impl kube::Resource) -> DeleteParams {
     DeleteParams::default()
         .preconditions(Preconditions { uid: object.uid(), resource_version: object.resource_version() })
@@ -240,13 +250,13 @@ fn by_operator() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() }
 }
 
-/// How many volumes each pod of a StatefulSet has.
+/// Returns the number of volumes per pod of a StatefulSet.
 pub fn count(set: &DynamicObject) -> i32 {
     let templates = set.data.pointer(TEMPLATES).and_then(Value::as_array);
     templates.and_then(|all| i32::try_from(all.len()).ok()).unwrap_or(0)
 }
 
-/// What the template of the first volume says; all say the same.
+/// Returns the size and class of the first claim template. All templates have the same values.
 fn first_template(set: &DynamicObject) -> Option<Like> {
     let spec = set.data.pointer(TEMPLATES)?.as_array()?.first()?.get("spec")?;
     let text = |pointer| spec.pointer(pointer).and_then(Value::as_str).map(str::to_owned);

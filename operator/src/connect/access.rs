@@ -1,4 +1,4 @@
-//! How workers reach their KafkaCluster: at which listener, as which user, with which rights. Pure.
+//! Chooses how workers connect to their KafkaCluster: listener, user and ACLs. Does no I/O.
 
 use kube::ResourceExt as _;
 use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
@@ -12,26 +12,26 @@ use super::properties::{CONFIG_FOLDER, Storage};
 use super::references::Settings;
 use crate::watch::ObjectName;
 
-/// The file with the certificates that workers trust brokers by.
+/// Name of the file with the CA certificates for verifying brokers.
 pub const AUTHORITIES_FILE: &str = "ca.crt";
-/// Where workers have the token of their ServiceAccount, and its URL.
+/// Directory and URL of the workers' ServiceAccount token.
 pub const TOKEN_FOLDER: &str = "/mnt/milena/token";
 pub const TOKEN_URL: &str = "file:///mnt/milena/token/token";
 
-/// What workers need to reach brokers.
+/// What workers need to connect to brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// Settings of Kafka's clients, `bootstrap.servers` among them.
+    /// Kafka client config, including `bootstrap.servers`.
     pub settings: Settings,
     /// The content of [`AUTHORITIES_FILE`].
     pub authorities: Option<String>,
-    /// The audience of the token that workers log in with.
+    /// Audience of the token that workers authenticate with.
     pub audience: Option<String>,
-    /// The spec of the KafkaUser that the operator makes.
+    /// Spec of the KafkaUser that the operator creates for the workers.
     pub own_user: Option<Value>,
 }
 
-/// Namespace and name of the KafkaCluster, where the spec names one.
+/// Returns the namespace and name of the KafkaCluster, if the spec refers to one.
 pub fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
     let name = connect.spec.cluster.as_deref()?;
     Some(match name.split_once('/') {
@@ -40,10 +40,10 @@ pub fn cluster_name(connect: &KafkaConnect) -> Option<ObjectName> {
     })
 }
 
-/// The way to a cluster; `user` is the KafkaUser that `spec.user` names.
+/// Chooses how to connect to a cluster. `user` is the KafkaUser in `spec.user`.
 ///
 /// # Errors
-/// No listener fits, or it has no address yet.
+/// Fails if no listener is suitable, or if it has no address yet.
 pub fn choose(
     connect: &KafkaConnect,
     cluster: &KafkaCluster,
@@ -52,7 +52,7 @@ pub fn choose(
     let listener = choose_listener(connect, cluster, user)?;
     let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
     let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
-        let message = "the KafkaCluster does not say yet where clients connect: its conditions tell why";
+        let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
         return Err(Trouble::new("AddressUnknown", message));
     };
     let login = listener.and_then(|listener| listener.authentication.as_ref());
@@ -76,7 +76,7 @@ pub fn choose(
     })
 }
 
-/// None: the cluster has just its port in plain text.
+/// Returns the best listener, or None if the cluster only has the default plaintext port.
 fn choose_listener<'a>(
     connect: &KafkaConnect,
     cluster: &'a KafkaCluster,
@@ -97,7 +97,10 @@ fn choose_listener<'a>(
     let names = || listeners.iter().map(|one| one.name.as_str()).collect::<Vec<_>>().join(", ");
     if let Some(name) = &connect.spec.listener {
         let missing = || {
-            let message = format!("spec.listener is {name}, and the KafkaCluster has these: {}", names());
+            let message = format!(
+                "spec.listener is {name}, but the KafkaCluster only has these listeners: {}",
+                names()
+            );
             Trouble::new("ListenerNotFound", message)
         };
         return listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(missing);
@@ -107,15 +110,15 @@ fn choose_listener<'a>(
             Some(login) => Some(ways.iter().position(|way| *way == login.kind)?),
             None => None,
         };
-        // Where rights count, one without a login is the last resort.
+        // With authorization enabled, a listener without authentication is the last resort.
         let is_nobody = way.is_none() && cluster.spec.authorization.is_some();
         let is_outside = listener.kind != ListenerType::Internal;
         Some(((is_nobody, is_outside, way.is_none(), !listener.tls, way), listener))
     });
     let none_fits = || {
         let message = format!(
-            "no listener takes a login that the operator can set up: name one of {} in spec.listener, and put the \
-             login into spec.config",
+            "no listener has an authentication type that the operator can configure: set spec.listener to \
+             one of {}, and configure authentication in spec.config",
             names()
         );
         Trouble::new("ListenerNotFound", message)
@@ -123,7 +126,7 @@ fn choose_listener<'a>(
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, listener)| Some(listener)).ok_or_else(none_fits)
 }
 
-/// `secret` is that of the KafkaUser.
+/// Returns the client config for an authentication type. `secret` is the name of the KafkaUser's Secret.
 fn login_settings(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'static str, String)> {
     const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
     let key = |key: &str| format!("${{secrets:{secret}:{key}}}");
@@ -154,7 +157,7 @@ fn login_settings(way: Option<AuthenticationType>, secret: &str) -> Vec<(&'stati
     }
 }
 
-/// None for tokens of another issuer, whose user is not known here.
+/// Returns the spec of the workers' KafkaUser, or None for OAuth, whose principal the operator does not know.
 fn own_user(connect: &KafkaConnect, way: AuthenticationType) -> Option<Value> {
     let (field, login) = match way {
         AuthenticationType::OAuth => return None,
@@ -182,9 +185,9 @@ fn rights(connect: &KafkaConnect) -> Vec<Value> {
         topics.iter().map(|(_, topic)| rule("topic", topic, "literal", USE_TOPIC)).collect();
     all.extend([
         rule("group", &group, "literal", &["Read"]),
-        // The groups of sinks, which a reset of offsets deletes.
+        // The consumer groups of sink connectors. An offset reset deletes them.
         rule("group", "connect-", "prefix", USE_GROUP),
-        // The leader's, and those of source tasks.
+        // The transactional ids of the leader and of source tasks.
         rule("transactionalId", &format!("connect-cluster-{group}"), "literal", &["Write", "Describe"]),
         rule("transactionalId", &format!("{group}-"), "prefix", &["Write", "Describe"]),
     ]);

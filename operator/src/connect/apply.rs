@@ -1,4 +1,4 @@
-//! Server-side apply of a KafkaConnect's objects where they are missing or different.
+//! Applies a KafkaConnect's missing or changed objects with server-side apply.
 
 use std::collections::HashMap;
 
@@ -14,15 +14,15 @@ use crate::cluster::diff::{self, Applied};
 use crate::context::Context;
 use crate::error::Error;
 
-/// What this process has applied, by kind.
+/// The last apply by this process, per kind.
 #[derive(Default)]
 pub struct Applier(HashMap<String, Applied>);
 
 impl Applier {
-    /// Brings an object to where it should be, and answers with it.
+    /// Applies an object if necessary, and returns the live object.
     ///
     /// # Errors
-    /// [`Error::Refused`] also where another program's object has the name.
+    /// Returns [`Error::Refused`] if the API server rejects it, or if a foreign object has the same name.
     pub async fn apply(&mut self, context: &Context, desired: &Desired) -> Result<DynamicObject, Error> {
         let (api, name, kind) = (api_of(context, desired), desired.object.name_any(), &desired.resource.kind);
         let live = within(api.get_opt(&name)).await?;
@@ -50,7 +50,7 @@ impl Applier {
     }
 }
 
-/// Deletes the object of that kind and name if it was made for this KafkaConnect.
+/// Deletes the object with this kind and name if it belongs to this KafkaConnect.
 pub async fn delete(context: &Context, unwanted: &Desired) -> Result<(), Error> {
     let (api, name) = (api_of(context, unwanted), unwanted.object.name_any());
     if let Some(live) = within(api.get_opt(&name)).await?.filter(|live| is_ours(live, unwanted)) {
@@ -66,7 +66,8 @@ fn api_of(context: &Context, desired: &Desired) -> Api<DynamicObject> {
     Api::namespaced_with(context.client.clone(), &namespace, &desired.resource)
 }
 
-/// By the labels too, for no backup keeps the uid of an owner.
+/// Returns whether an object belongs to the KafkaConnect. Labels also count, because backups do not preserve
+/// owner UIDs.
 fn is_ours(live: &DynamicObject, desired: &Desired) -> bool {
     let wanted = &desired.object;
     let is_owner = |uid: &str| wanted.owner_references().iter().any(|owner| owner.uid == uid);

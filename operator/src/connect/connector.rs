@@ -24,16 +24,16 @@ use crate::error::Error;
 use crate::reconciler::{Reconciler, Requeue};
 use crate::requests::{self, Done};
 
-/// Wait before a worker is asked again for what it has refused, or for a state that it has not shown yet.
+/// Delay before repeating a request that a worker rejected, or a state change that it has not shown yet.
 const ASK_AGAIN: Duration = Duration::from_secs(20);
-/// The same for offsets, which are refused for a moment while a sink's consumers leave their group.
+/// The same delay for offset requests, which are rejected briefly while a sink's consumers leave their group.
 const ASK_AGAIN_FOR_REQUEST: Duration = Duration::from_secs(5);
-/// So long Secrets are given to reach a worker that cannot be asked whether they have.
+/// Time allowed for Secrets to reach a worker that cannot confirm that it has them.
 const TIME_FOR_SECRETS: Duration = Duration::from_secs(10);
-/// The condition that tells of annotations that are passed over; there only while some are.
+/// Condition type that reports ignored annotations. Only present while there are any.
 const REQUESTS: &str = "Requests";
 
-/// What a worker has refused, when, and why.
+/// A request that a worker rejected, with the time and the reason.
 struct Refusal<T> {
     what: T,
     at: Instant,
@@ -41,7 +41,7 @@ struct Refusal<T> {
 }
 
 impl<T: PartialEq> Refusal<T> {
-    /// Why that is not asked for again yet.
+    /// Returns the reason if `what` was rejected less than `time` ago.
     fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<Trouble> {
         last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.trouble.clone())
     }
@@ -56,14 +56,14 @@ pub struct ConnectorReconciler {
     /// Keeps the namespace claimed.
     _claim: Arc<()>,
     restarts: Restarts,
-    /// The generation of the spec that `restarts` count for.
+    /// The spec generation that `restarts` belongs to.
     generation: Option<i64>,
     asked: Option<(ConnectorState, Instant)>,
     refused_settings: Option<Refusal<Settings>>,
     refused_request: Option<Refusal<Request>>,
-    /// The version of its Secrets, and since when workers have been asked for it.
+    /// The version of the connector's Secrets, and since when the operator has waited for workers to have it.
     awaited_secrets: Option<(String, Instant)>,
-    /// How many looks have found no worker that answers: the next one asks another.
+    /// Number of reconciles in which the worker did not respond. The next reconcile tries a different worker.
     misses: usize,
 }
 
@@ -123,7 +123,8 @@ impl ConnectorReconciler {
         let before = connector.status.clone().unwrap_or_default();
         let generation = connector.metadata.generation;
         if std::mem::replace(&mut self.generation, generation) != generation {
-            // The status has them from another operator, unless the spec has changed since.
+            // Continue the previous leader's restart count from the status, unless the spec has changed
+            // since.
             let known =
                 Restarts { count: before.restarts, last: before.last_restart.as_ref().map(|time| time.0) };
             self.restarts =
@@ -162,7 +163,7 @@ impl ConnectorReconciler {
         Ok(progress)
     }
 
-    /// Takes the next step, if there is one, and fills in what the worker tells.
+    /// Takes the next step, if any, and fills the status with the worker's view of the connector.
     async fn step(
         &mut self,
         worker: &Worker<'_>,
@@ -193,10 +194,10 @@ impl ConnectorReconciler {
             worker.describe(seen, running.as_ref(), step.is_none(), status).await;
         }
         let judged = seen.as_ref().map(|seen| status::judge(seen, connector.spec.state, worker.workers));
-        let judged =
-            judged.unwrap_or_else(|| Err(Trouble::new("Starting", "no worker has begun with it yet")));
-        let mut changing =
-            request.map(|open| Trouble::new("Changing", format!("{} is being carried out", open.annotation)));
+        let judged = judged
+            .unwrap_or_else(|| Err(Trouble::new("Starting", "no worker has started the connector yet")));
+        let mut changing = request
+            .map(|open| Trouble::new("Changing", format!("processing the annotation {}", open.annotation)));
         if let Some(step) = &step {
             self.context.may_write()?;
             match self.take(worker, step, wanted.as_ref().ok(), &judged).await? {
@@ -204,7 +205,7 @@ impl ConnectorReconciler {
                 Err(trouble) => return Ok(Err(trouble)),
             }
             if *step != Step::RestartFailed {
-                changing.get_or_insert_with(|| Trouble::new("Changing", "the workers take up the spec"));
+                changing.get_or_insert_with(|| Trouble::new("Changing", "the workers are applying the spec"));
             }
         }
         if seen.as_ref().is_some_and(Seen::has_failed) && connector.spec.state == ConnectorState::Running {
@@ -216,7 +217,7 @@ impl ConnectorReconciler {
         Ok(wanted.and_then(|_| changing.map_or(judged, Err)))
     }
 
-    /// The settings of the spec, unless workers cannot be given them now.
+    /// Returns the connector config from the spec, or the reason why it cannot be submitted now.
     async fn wanted_settings(
         &mut self,
         worker: &Worker<'_>,
@@ -237,7 +238,7 @@ impl ConnectorReconciler {
             if !has.unwrap_or(waited >= TIME_FOR_SECRETS) {
                 return Err(Trouble::new(
                     "Starting",
-                    format!("its Secrets have not reached the pod {pod} yet"),
+                    format!("the connector's Secrets have not reached the pod {pod} yet"),
                 ));
             }
         }
@@ -271,7 +272,7 @@ impl ConnectorReconciler {
             }
             (Err(failure @ Failure::Refused(_)), Step::Create(_) | Step::Configure) => {
                 let stays =
-                    if *step == Step::Configure { "; the connector keeps its former settings" } else { "" };
+                    if *step == Step::Configure { "; the connector keeps its previous config" } else { "" };
                 let trouble = Trouble::new("ConfigRefused", format!("{}{stays}", worker.explain(&failure)));
                 let what = wanted.cloned().unwrap_or_default();
                 self.refused_settings = Some(Refusal { what, at: at(), trouble: trouble.clone() });
@@ -279,8 +280,7 @@ impl ConnectorReconciler {
             }
             (Err(failure @ (Failure::Refused(_) | Failure::Missing(_))), Step::CarryOut(request)) => {
                 let (annotation, why) = (request.annotation, worker.explain(&failure));
-                let message =
-                    format!("{annotation}: {why}; it is tried again until the annotation is taken away");
+                let message = format!("{annotation}: {why}; retrying until the annotation is removed");
                 let trouble = Trouble::new("RequestRefused", message);
                 self.refused_request =
                     Some(Refusal { what: request.clone(), at: at(), trouble: trouble.clone() });
@@ -291,7 +291,8 @@ impl ConnectorReconciler {
         Ok(Ok(()))
     }
 
-    /// The connector stays stopped until this is written, so a request that is carried out twice loses nothing.
+    /// Marks a request as handled. The connector stays stopped until this is written, so running a request
+    /// twice loses nothing.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
         let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
         let done = Done {
@@ -306,7 +307,7 @@ impl ConnectorReconciler {
         let finished: KafkaConnector = requests::finish(&self.context, &done).await?;
         self.shared.connectors.record_write(finished.clone());
         self.object = Arc::new(finished);
-        self.tell(EventType::Normal, "CarriedOut", format!("{annotation} is carried out")).await;
+        self.tell(EventType::Normal, "CarriedOut", format!("Processed the annotation {annotation}")).await;
         Ok(())
     }
 
@@ -315,7 +316,7 @@ impl ConnectorReconciler {
     }
 }
 
-/// Any worker will do: it passes changes on to its leader.
+/// Picks a ready worker. Any worker works, because it forwards changes to the Connect leader.
 fn find_worker(
     shared: &Shared,
     connector: &KafkaConnector,
@@ -325,13 +326,13 @@ fn find_worker(
     let name = &connect.1;
     if shared.connects.get(&connect).is_none() {
         let message =
-            format!("there is no KafkaConnect {name} in this namespace: make it, or change spec.connect");
+            format!("there is no KafkaConnect {name} in this namespace: create it, or change spec.connect");
         return Err(Trouble::new("ConnectNotFound", message));
     }
     let found = shared.workers().get(&connect).and_then(|workers| {
         let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
         Some((Arc::clone(workers), *address))
     });
-    let message = || format!("no worker of the KafkaConnect {name} serves: its conditions tell why");
+    let message = || format!("the KafkaConnect {name} has no ready worker: see its conditions");
     found.ok_or_else(|| Trouble::new("WorkersNotReady", message()))
 }

@@ -1,4 +1,4 @@
-//! What a worker is asked about one connector, by Kafka Connect's REST interface.
+//! Kafka Connect REST API calls for one connector.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,16 +16,16 @@ use super::references::{Found, Settings, hide, placeholder};
 use super::rest::{self, Failure};
 use super::status::{self, MAX_LISTED};
 
-/// The worker that is asked about one connector.
+/// A client for one connector on one worker.
 pub struct Worker<'a> {
     pub workers: &'a Workers,
     pub address: SocketAddr,
-    /// The connector's. That of an object needs no escaping in a path.
+    /// The connector's name. A Kubernetes object name needs no escaping in a URL path.
     pub name: String,
 }
 
 impl Worker<'_> {
-    /// None where the worker does not know the connector.
+    /// Reads a subresource of the connector. Returns None if the worker does not know the connector.
     async fn read<T: DeserializeOwned>(&self, part: &str) -> Result<Option<T>, Failure> {
         match rest::get(self.address, &format!("/connectors/{}/{part}", self.name)).await {
             Err(Failure::Missing(_)) => Ok(None),
@@ -34,14 +34,15 @@ impl Worker<'_> {
     }
 
     pub async fn observe(&self) -> Result<(Option<Settings>, Option<Seen>), Failure> {
-        // A connector that was made through the REST interface may have settings that are null.
+        // A connector that was created through the REST API may have null config values.
         let running: Option<BTreeMap<String, Option<String>>> = self.read("config").await?;
         let Some(running) = running else { return Ok((None, None)) };
         let running = running.into_iter().map(|(name, value)| (name, value.unwrap_or_default())).collect();
         Ok((Some(running), self.read("status").await?))
     }
 
-    /// Topics and offsets are asked for only `at_leisure`, and stay as they were where the worker does not tell.
+    /// Fills in the status. Topics and offsets are only fetched if `at_leisure`, and keep their values if the
+    /// request fails.
     pub async fn describe(
         &self,
         seen: &Seen,
@@ -99,7 +100,7 @@ impl Worker<'_> {
                 Action::RestartTask(id) => (Method::POST, of_connector(&format!("tasks/{id}/restart")), None),
             },
         };
-        tracing::info!(connector = self.name, worker = %self.address, %method, path, "asking a worker");
+        tracing::info!(connector = self.name, worker = %self.address, %method, path, "sending a request to a Connect worker");
         rest::send(self.address, method, &path, body.as_ref()).await.map(drop)
     }
 
@@ -108,12 +109,15 @@ impl Worker<'_> {
     }
 }
 
-/// Whether a worker has these values: it would hand a connector the placeholder of one that it lacks. Each marker holds a `0`,
-/// so it takes the markers and a `1` for a number only once it has all. None: the class lets it check nothing.
+/// Returns whether a worker has these Secret values, or None if it cannot validate configs of this class. A
+/// worker that lacks a value would pass the raw placeholder to the connector.
+///
+/// Each marker file contains `0`, so the markers followed by `1` only validate as a number once the worker
+/// has all of them.
 pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&Found]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
-    // Without the connector's settings, with which it would try to log in.
+    // Omit the connector's config, because validating it would connect to the external system.
     let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
     let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
     let path = format!("/connector-plugins/{simple_name}/config/validate");

@@ -1,4 +1,4 @@
-//! What is to be done next for a connector, and how it fares. Pure.
+//! Decides the next step for a connector. Does no I/O.
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
@@ -13,17 +13,18 @@ use serde_json::{Value, json};
 use super::Trouble;
 use super::references::{self, Found, Settings, Values};
 
-/// Setting of a connector that has an object, see [`made_for`]. Connectors without it are never deleted.
+/// Config key that marks a connector as managed by a KafkaConnector; see [`made_for`]. Connectors without it
+/// are never deleted.
 pub const MADE_FOR: &str = "milena.object";
-/// Setting of a connector that changes with its Secrets, so that it restarts with them.
+/// Config key that changes with the connector's Secrets, so that the connector restarts when they change.
 const SECRETS_VERSION: &str = "milena.secrets.version";
-/// The pause after the first restart, which doubles with each further one up to the longest.
+/// Back-off after the first restart. It doubles with each restart, up to the maximum.
 const FIRST_PAUSE_SECONDS: i64 = 10;
 const LONGEST_PAUSE_SECONDS: i64 = 600;
-/// Restarts are forgotten once it has run so much longer than the next pause would be.
+/// The restart count resets once a connector has run this much longer than its next back-off.
 const STEADY: SignedDuration = SignedDuration::from_mins(2);
 
-/// The answer to `GET /connectors/NAME/status`.
+/// The response to `GET /connectors/NAME/status`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Seen {
@@ -33,7 +34,7 @@ pub struct Seen {
     pub kind: Option<String>,
 }
 
-/// The connector itself, or one task.
+/// The status of the connector or of one task.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Part {
@@ -48,13 +49,13 @@ impl Seen {
         self.tasks.iter().chain([&self.connector]).any(|part| part.state == "FAILED")
     }
 
-    /// Whether the connector and all its tasks are in that state.
+    /// Returns whether the connector and all its tasks are in this state.
     pub fn is(&self, state: ConnectorState) -> bool {
         self.tasks.iter().chain([&self.connector]).all(|part| part.state == state_name(state))
     }
 }
 
-/// What Kafka Connect calls a state.
+/// Returns Kafka Connect's name for a state.
 pub fn state_name(state: ConnectorState) -> &'static str {
     match state {
         ConnectorState::Running => "RUNNING",
@@ -63,20 +64,21 @@ pub fn state_name(state: ConnectorState) -> &'static str {
     }
 }
 
-/// With the connector's name, so that a copy made through the REST interface does not count as having had an object.
+/// Returns the value of [`MADE_FOR`]. It includes the connector's name, so that a copy created through the
+/// REST API does not count as managed.
 pub fn made_for(namespace: &str, connect: &str, connector: &str) -> String {
     format!("{namespace}/{connect}/{connector}")
 }
 
-/// The settings in the spec, with the references that they have.
+/// Returns the config in the spec, with Secret references unresolved.
 pub fn given_settings(connector: &KafkaConnector) -> Settings {
     connector.spec.config.iter().map(|(name, value)| (name.clone(), value.text())).collect()
 }
 
-/// The settings as workers are to have them, and the values of Secrets that they need for these.
+/// Returns the config to submit to the workers, and the Secret values that it needs.
 ///
 /// # Errors
-/// A reference has the wrong form, or its Secret is not there.
+/// Fails if a reference is malformed or its Secret is missing.
 pub fn settings<'a>(
     connector: &KafkaConnector,
     secrets: Option<&'a Values>,
@@ -99,7 +101,7 @@ pub fn settings<'a>(
     Ok((all, found))
 }
 
-/// What an annotation asks for once.
+/// A one-time request made through an annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub annotation: &'static str,
@@ -110,20 +112,21 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     ResetOffsets,
-    /// With the body of the request.
+    /// Holds the request body.
     AlterOffsets(Value),
     Restart,
     RestartTask(u32),
 }
 
 impl Request {
-    /// Kafka Connect changes the offsets of stopped connectors alone.
+    /// Returns whether the connector must be stopped first. Kafka Connect only changes the offsets of stopped
+    /// connectors.
     pub fn needs_stop(&self) -> bool {
         matches!(self.action, Action::ResetOffsets | Action::AlterOffsets(_))
     }
 }
 
-/// The first request that is open, and why each annotation is passed over that is.
+/// Returns the first pending request, and a message for each ignored annotation.
 pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     let open = connector.clone().with_open_requests();
     let (mut first, mut passed_over) = (None, Vec::new());
@@ -131,17 +134,15 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
         let Some(text) = connector.annotations().get(annotation) else { continue };
         let action = match annotation {
             _ if !open.annotations().contains_key(annotation) => {
-                Err("was carried out before: to ask again, give it another text, or add #2 to it")
+                Err("was already processed: to repeat it, change its value or append #2")
             }
             RESET_OFFSETS | RESTART if plain(text).eq_ignore_ascii_case("false") => continue,
             RESET_OFFSETS => Ok(Action::ResetOffsets),
             RESTART => Ok(Action::Restart),
-            RESTART_TASK => {
-                plain(text).parse().map(Action::RestartTask).or(Err("takes the number of a task"))
-            }
-            _ => offsets_in(text)
-                .map(Action::AlterOffsets)
-                .ok_or("takes JSON as in status.offsets: [{\"partition\": {…}, \"offset\": {…}}]"),
+            RESTART_TASK => plain(text).parse().map(Action::RestartTask).or(Err("must be a task id")),
+            _ => offsets_in(text).map(Action::AlterOffsets).ok_or(
+                "must be JSON in the format of status.offsets: [{\"partition\": {…}, \"offset\": {…}}]",
+            ),
         };
         match action {
             Ok(action) => _ = first.get_or_insert(Request { annotation, text: text.clone(), action }),
@@ -151,7 +152,8 @@ pub fn request(connector: &KafkaConnector) -> (Option<Request>, Vec<String>) {
     (first, passed_over)
 }
 
-/// From a list, one entry of it, or the REST interface's own `{"offsets": […]}`; `#2` may follow.
+/// Parses offsets from a list, a single entry, or the REST API's `{"offsets": […]}`. A suffix such as `#2` is
+/// ignored.
 fn offsets_in(text: &str) -> Option<Value> {
     let given = serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok()?;
     let list = match given.get("offsets").unwrap_or(&given) {
@@ -163,7 +165,7 @@ fn offsets_in(text: &str) -> Option<Value> {
     (!list.is_empty() && list.iter().all(is_whole)).then(|| json!({ "offsets": list }))
 }
 
-/// The restarts since a connector last ran well.
+/// The automatic restarts since a connector was last healthy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Restarts {
     pub count: i32,
@@ -171,7 +173,7 @@ pub struct Restarts {
 }
 
 impl Restarts {
-    /// When what has failed is restarted; none where it is to stay so.
+    /// Returns when to restart a failed connector or task, or None if it must not be restarted.
     pub fn next(self, policy: Option<&AutoRestart>) -> Option<Timestamp> {
         let is_over = |policy: &AutoRestart| {
             !policy.enabled || policy.max_restarts.is_some_and(|most| self.count >= most)
@@ -182,7 +184,7 @@ impl Restarts {
         self.last.map_or(Some(Timestamp::UNIX_EPOCH), |last| last.checked_add(self.pause()).ok())
     }
 
-    /// Whether a connector that runs now has done so for long enough that its next failure counts as the first.
+    /// Returns whether a running connector has been healthy long enough to reset the restart count.
     pub fn are_over(self, now: Timestamp) -> bool {
         self.last.is_none_or(|last| now.duration_since(last) >= self.pause() + STEADY)
     }
@@ -193,25 +195,25 @@ impl Restarts {
     }
 }
 
-/// All that the next step depends on.
+/// The inputs for choosing the next step.
 pub struct Scene<'a> {
-    /// What the spec says.
+    /// The desired state.
     pub state: ConnectorState,
     pub request: Option<&'a Request>,
-    /// The settings that workers have; none where they do not know the connector.
+    /// The config that workers have. None if they do not know the connector.
     pub running: Option<&'a Settings>,
-    /// Those that they are to have; none while these cannot be had, or were refused a moment ago.
+    /// The desired config. None while it cannot be resolved or was recently rejected.
     pub wanted: Option<&'a Settings>,
-    /// None until a worker has begun with the connector.
+    /// The connector's status. None until a worker has started the connector.
     pub seen: Option<&'a Seen>,
-    /// The state that was asked for a moment ago, and is not asked for again yet.
+    /// The state that was recently requested and must not be requested again yet.
     pub asked: Option<ConnectorState>,
     pub is_restart_due: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// In that state from the start, so that no record moves before it is to.
+    /// Create the connector directly in this state, so that it moves no records too early.
     Create(ConnectorState),
     Configure,
     SetState(ConnectorState),
@@ -219,7 +221,8 @@ pub enum Step {
     RestartFailed,
 }
 
-/// A connector is halted before its settings or offsets change, and goes on only once they have.
+/// Returns the next step. A requested pause or stop happens before config or offset changes, and a resume
+/// happens after them.
 pub fn next_step(scene: &Scene<'_>) -> Option<Step> {
     let needs_stop = scene.request.is_some_and(Request::needs_stop);
     let state = if needs_stop { ConnectorState::Stopped } else { scene.state };

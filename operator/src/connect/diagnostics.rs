@@ -1,17 +1,17 @@
-//! Stack traces, refusals and the states of pods, as a sentence. Pure.
+//! Condenses stack traces, REST errors and pod states into short messages. Does no I/O.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 
-/// Most characters of one message.
+/// Maximum number of characters in a message.
 const LONGEST: usize = 600;
 const CAUSE: &str = "Caused by: ";
 
-/// What was thrown, and its first cause, without frames and packages.
+/// Returns the exception and its root cause, without stack frames or package names.
 pub fn explain_trace(trace: &str) -> String {
     let is_frame = |line: &&str| line.starts_with('\t') || line.trim().is_empty();
     let mut lines = trace.lines().skip_while(is_frame).peekable();
-    // A message may have several lines.
+    // An exception message can span several lines.
     let mut told = Vec::new();
     while let Some(line) = lines.next_if(|line| !line.starts_with('\t') && !line.starts_with(CAUSE)) {
         told.push(line.trim());
@@ -33,13 +33,13 @@ fn without_package(line: &str) -> String {
     rest.unwrap_or(line).trim().to_owned()
 }
 
-/// Why a worker refuses a connector's settings.
+/// Condenses a worker's error message about a connector config.
 pub fn explain_refusal(message: &str) -> String {
     if let Some((missing, _)) = message.split_once(", available connectors are") {
         let class = missing.rsplit(' ').next().unwrap_or_default();
         return format!(
-            "the workers have no class {class}: status.connectorPlugins of the KafkaConnect lists theirs, and \
-             spec.plugins adds others"
+            "the workers have no class {class}: see status.connectorPlugins of the KafkaConnect for the \
+             installed classes, and add plugins with spec.plugins"
         );
     }
     let told = message.split("You can also find the above list").next().unwrap_or_default();
@@ -54,13 +54,13 @@ fn shorten(text: &str) -> String {
     short
 }
 
-/// What keeps a worker from running, where it is more than the time that a start takes.
+/// Returns why a worker is not running, or None if it is just starting.
 pub fn explain_pod(pod: &Pod) -> Option<String> {
     let (name, status) = (pod.name_any(), pod.status.as_ref()?);
     let mut conditions = status.conditions.iter().flatten();
     if let Some(unplaced) = conditions.find(|one| one.type_ == "PodScheduled" && one.status == "False") {
         return Some(format!(
-            "the pod {name} has no node: {}",
+            "the pod {name} cannot be scheduled: {}",
             unplaced.message.as_deref().unwrap_or_default()
         ));
     }
@@ -82,16 +82,16 @@ fn explain_container(container: &ContainerStatus) -> Option<String> {
     if ended.reason.as_deref() == Some("OOMKilled") {
         return Some("ran out of memory: raise the limit in spec.resources".to_owned());
     }
-    // By SIGKILL, of which its log knows nothing.
+    // SIGKILL leaves no trace in the log.
     if ended.exit_code == 137 {
-        return Some("was killed, and starts again".to_owned());
+        return Some("was killed and is restarting".to_owned());
     }
-    // The end of its log.
+    // The termination message is the tail of the log.
     let log = ended.message.as_deref().unwrap_or_default();
     let is_told = |line: &&str| !line.starts_with('\t') && !line.trim().is_empty();
     let mut lines = log.lines().filter(is_told);
     let last = lines.clone().rfind(|line| line.contains("Exception")).or_else(|| lines.next_back());
     let last = last.map(|line| shorten(&without_package(line.trim_start_matches(CAUSE))));
-    let last = last.unwrap_or_else(|| "`kubectl logs --previous` tells why".to_owned());
-    Some(format!("ended with code {}: {last}", ended.exit_code))
+    let last = last.unwrap_or_else(|| "see `kubectl logs --previous`".to_owned());
+    Some(format!("exited with code {}: {last}", ended.exit_code))
 }

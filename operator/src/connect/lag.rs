@@ -1,4 +1,5 @@
-//! How far sinks are behind. Workers do not tell; the broker that coordinates a sink's group has it among its metrics.
+//! Reads the lag of sink connectors. Workers do not report it, so it comes from the metrics of each group's
+//! coordinator.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,10 +13,10 @@ use super::rest;
 use crate::state::Handle;
 
 const METRIC: &str = "milena_consumer_group_lag{";
-/// Workers are not kept waiting for a broker that hangs.
+/// Timeout per broker, so that a hanging broker does not delay the reconcile.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// By group, of all brokers that answer.
+/// Returns the lag per group, from all brokers that respond.
 pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
     let processes = cluster.state().brokers.processes();
     let addresses = processes.values().filter_map(|process| process.address());
@@ -27,7 +28,7 @@ pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
     answers.iter().flatten().flatten().flat_map(|text| by_group(&String::from_utf8_lossy(text))).collect()
 }
 
-/// The sum over its topics for each group in one broker's metrics.
+/// Parses one broker's metrics and sums each group's lag over its topics.
 pub fn by_group(metrics: &str) -> BTreeMap<String, i64> {
     let parse = |line: &str| {
         let (labels, value) = line.strip_prefix(METRIC)?.rsplit_once("} ")?;

@@ -1,4 +1,4 @@
-//! The objects that a KafkaConnect is made of. Pure.
+//! Builds the Kubernetes objects of a KafkaConnect. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use super::pod::PORT;
 use super::properties::REST_PORT;
 use crate::api::MANAGER;
 
-/// An object as it should be.
+/// The desired state of one object.
 pub struct Desired {
     pub resource: ApiResource,
     pub object: DynamicObject,
 }
 
-/// The name of most of these objects.
+/// Returns the name that most of these objects have.
 pub fn base_name(connect: &KafkaConnect) -> String {
     format!("{}-connect", connect.name_any())
 }
 
-/// The Secret with all keys of Secrets that workers and connectors name.
+/// Returns the name of the Secret that collects all Secret keys referenced by workers and connectors.
 pub fn secret_name(connect: &KafkaConnect) -> String {
     format!("{}-secrets", base_name(connect))
 }
@@ -38,7 +38,7 @@ pub fn account_name(connect: &KafkaConnect) -> String {
     given.unwrap_or_else(|| base_name(connect))
 }
 
-/// Without the label of a cluster, by which the operator knows brokers.
+/// Returns the labels of all objects. They omit the cluster label, by which the operator recognizes brokers.
 pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
     let name = connect.name_any();
     let all = [
@@ -50,7 +50,7 @@ pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
     all.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
-/// Selects the workers' pods.
+/// Returns the label selector for the workers' pods.
 pub fn selector(connect: &KafkaConnect) -> String {
     format!("{CONNECT}={}", connect.name_any())
 }
@@ -64,7 +64,7 @@ pub fn secret(connect: &KafkaConnect, data: &BTreeMap<String, ByteString>) -> De
     object(connect, ("", "v1", "Secret"), &secret_name(connect), json!({ "data": data }))
 }
 
-/// What has to be there before the workers' pods. `operator` is the operator's namespace.
+/// Builds the objects that must exist before the workers' pods. `operator` is the operator's namespace.
 pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, operator: &str) -> Vec<Desired> {
     let (name, pods) = (base_name(connect), json!({ CONNECT: connect.name_any() }));
     let port = json!({ "name": "http-rest", "port": REST_PORT, "targetPort": PORT, "protocol": "TCP" });
@@ -72,7 +72,8 @@ pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, oper
     let budget = json!({ "spec": {
         "selector": { "matchLabels": pods }, "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow",
     } });
-    // The REST interface asks for no login, and a connector has all that the workers have.
+    // Restrict the REST API: it has no authentication, and a connector can access everything that the workers
+    // can.
     let mut peers = vec![
         json!({ "podSelector": { "matchLabels": pods } }),
         json!({
@@ -99,7 +100,8 @@ pub fn surroundings(connect: &KafkaConnect, files: &BTreeMap<&str, String>, oper
     all
 }
 
-/// Not a Deployment: that would run old and new workers together, and each that comes or goes moves tasks.
+/// Builds the StatefulSet. A Deployment would run old and new workers together, and every join or leave
+/// rebalances tasks.
 pub fn stateful_set(connect: &KafkaConnect, template: &Value) -> Desired {
     let spec = json!({
         "replicas": connect.spec.replicas,
@@ -126,7 +128,7 @@ fn object(
     Desired { resource, object }
 }
 
-/// Takes out the fields that are null, at every depth.
+/// Removes null fields recursively.
 pub fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -1,4 +1,4 @@
-//! The pod of a worker. Pure.
+//! Builds the pod template of a Connect worker. Does no I/O.
 
 use milena_crds::KafkaConnect;
 use milena_crds::cluster::PodPart;
@@ -10,27 +10,28 @@ use super::objects::{account_name, base_name, labels, secret_name};
 use super::properties::{CONFIG_FOLDER, REST_PORT};
 use super::references::FOLDER;
 
-/// Name of the container with the worker, and of its port.
+/// Names of the worker container and of its port.
 pub const CONTAINER: &str = "connect";
 pub const PORT: &str = "rest";
-/// Annotation of the pod template: changes with everything that workers read at their start.
+/// Pod template annotation that changes with everything that workers read at startup.
 const SETTINGS_VERSION: &str = "milena.dev/restart-settings";
-/// That of Apache Kafka's image and of Confluent's. The first names it by a word, which `runAsNonRoot` cannot check.
+/// The user id in Apache Kafka's and Confluent's images. Apache's image specifies the user by name, which
+/// `runAsNonRoot` cannot verify.
 const USER: i64 = 1000;
-/// Time for tasks to commit their offsets, in seconds.
+/// Termination grace period in seconds, for tasks to commit their offsets.
 const GRACE: i64 = 60;
 const PLUGINS_FOLDER: &str = "/mnt/milena/plugins";
 
-/// What a template is made of beside the spec.
+/// The inputs of a pod template other than the spec.
 pub struct Basis<'a> {
     pub access: &'a Access,
-    /// Changes with the workers' files, and with the Secrets that these name.
+    /// A hash of the workers' config files and the Secrets that they refer to.
     pub settings_version: &'a str,
-    /// Whether the platform gives each pod its user.
+    /// Whether the platform assigns user ids to pods.
     pub assigns_users: bool,
 }
 
-/// The lists of a pod, while they are put together.
+/// The lists of a pod that is being built.
 #[derive(Default)]
 struct Parts {
     volumes: Vec<Value>,
@@ -70,7 +71,7 @@ impl Parts {
     }
 }
 
-/// The pod template, with nulls for what is left out.
+/// Builds the pod template. Omitted fields are null.
 pub fn template(connect: &KafkaConnect, basis: &Basis<'_>) -> Value {
     let options = connect.spec.pod.clone().unwrap_or_default();
     let mut parts = Parts::default();
@@ -104,7 +105,7 @@ pub fn template(connect: &KafkaConnect, basis: &Basis<'_>) -> Value {
         "metadata": { "labels": pod_labels, "annotations": annotations },
         "spec": {
             "serviceAccountName": account_name(connect),
-            // A Service called kafka would set variables that images take for settings.
+            // A Service named `kafka` would set variables that some images read as config.
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": GRACE,
             "securityContext": overlaid(security, options.security_context.as_ref()),
@@ -128,7 +129,7 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
     let sizes_heap = |option: &String| option.starts_with("-Xms") || option.contains("RAMPercentage=");
     let heap = match resources.pointer("/limits/memory") {
         Some(_) => "-XX:MaxRAMPercentage=70",
-        // -Xmx would overrule a percentage, and the JVM does not start where -Xms is larger.
+        // -Xmx would override a percentage, and the JVM does not start if -Xms is larger.
         None if spec.jvm_options.iter().any(sizes_heap) => "",
         None => "-Xmx1g",
     };
@@ -155,7 +156,8 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
         "command": command,
         "env": joined(env, &options.env),
         "ports": [{ "name": PORT, "containerPort": REST_PORT, "protocol": "TCP" }],
-        // A worker looks through all its plugins before it listens. One that only lacks its brokers is not to be killed.
+        // A worker scans all its plugins before it listens. Liveness only checks the port, so that a worker
+        // is not killed while brokers are down.
         "startupProbe": probe("tcpSocket", listens(), 2, 450),
         "livenessProbe": probe("tcpSocket", listens(), 10, 6),
         "readinessProbe": probe("httpGet", json!({ "path": "/connectors", "port": PORT }), 3, 5),
@@ -166,7 +168,7 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
     })
 }
 
-/// What the `restricted` Pod Security level asks of a container.
+/// Returns a container security context that meets the `restricted` Pod Security Standard.
 fn container_security() -> Value {
     json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } })
 }
@@ -178,7 +180,7 @@ fn overlaid(mut own: Value, given: Option<&PodPart>) -> Value {
     own
 }
 
-/// The operator's entries, then the user's; none where there are neither.
+/// Returns the operator's entries followed by the user's, or None if both are empty.
 fn joined(mut own: Vec<Value>, given: &[PodPart]) -> Option<Vec<Value>> {
     own.extend(given.iter().map(|part| part.0.clone()));
     Some(own).filter(|all| !all.is_empty())

@@ -1,4 +1,4 @@
-//! The workers' settings, and the files in which they get them. Pure.
+//! Builds the workers' config and config files. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,33 +12,33 @@ use super::access::{AUTHORITIES_FILE, Access, cluster_name};
 use super::objects::base_name;
 use super::references::{self, FOLDER, PROVIDER, Reference, Settings};
 
-/// Where workers have their ConfigMap.
+/// Mount path of the workers' ConfigMap.
 pub const CONFIG_FOLDER: &str = "/mnt/milena/config";
-/// The port of the REST interface.
+/// Port of the REST API.
 pub const REST_PORT: u16 = 8083;
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// What holds unless `spec.config` says otherwise.
+/// Defaults that `spec.config` can override.
 const DEFAULTS: [(&str, &str); 9] = [
     ("key.converter", JSON_CONVERTER),
     ("value.converter", JSON_CONVERTER),
-    // The brokers' default.
+    // -1 selects the brokers' default.
     ("config.storage.replication.factor", "-1"),
     ("offset.storage.replication.factor", "-1"),
     ("status.storage.replication.factor", "-1"),
     ("exactly.once.source.support", "enabled"),
     ("consumer.isolation.level", "read_committed"),
-    // Kafka's five minutes are waited out even if the worker is back in seconds.
+    // With Kafka's default of 5 minutes, tasks wait that long even if the worker is back within seconds.
     ("scheduled.rebalance.max.delay.ms", "15000"),
-    // Offsets and lag in the status are those that were committed.
+    // Commit often, because the status shows committed offsets and lag.
     ("offset.flush.interval.ms", "10000"),
 ];
-/// Settings by which the operator and other workers find a worker.
+/// Prefixes of the config keys by which the operator and other workers reach a worker.
 const RESERVED: [&str; 3] = ["listeners", "rest.advertised.", "admin.listeners"];
-/// How settings begin that the clients of connectors need as the worker's own does.
+/// Prefixes of the config keys that are also copied to the connectors' clients.
 const OF_ALL_CLIENTS: [&str; 3] = ["security.", "ssl.", "sasl."];
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
-/// The last one would write a line for each probe, and for each look of the operator.
+/// Default log levels. `RestServer` would otherwise log every probe and every poll by the operator.
 const DEFAULT_LEVELS: [(&str, &str); 3] = [
     ("root", "INFO"),
     ("org.reflections", "ERROR"),
@@ -46,15 +46,16 @@ const DEFAULT_LEVELS: [(&str, &str); 3] = [
 ];
 const LOG_PATTERN: &str = "%d{ISO8601} %p %X{connector.context}%m (%c)%n";
 
-/// Where workers keep what they know.
+/// The workers' group id and internal topics.
 pub struct Storage {
     pub group: String,
-    /// Each topic with the setting that names it.
+    /// Each topic's config key and name.
     pub topics: [(&'static str, String); 3],
 }
 
 impl Storage {
-    /// A field of the spec goes before the setting in `spec.config`, where Strimzi has had these names for years.
+    /// Resolves the names. Spec fields take precedence over `spec.config`, where Strimzi users traditionally
+    /// set them.
     pub fn of(connect: &KafkaConnect) -> Self {
         let spec = &connect.spec;
         let given = |field: &Option<String>, name: &str| {
@@ -79,26 +80,28 @@ impl Storage {
     }
 }
 
-/// Whether workers have a provider of their own under the name `secrets`: the operator then leaves references to it.
+/// Returns whether the workers have their own config provider named `secrets`. If so, the operator does not
+/// resolve references.
 pub fn has_own_secrets(connect: &KafkaConnect) -> bool {
     connect.spec.config.contains_key("config.providers.secrets.class")
 }
 
-/// The workers' settings, and the keys of Secrets that they name.
+/// Returns the workers' config and the Secret keys that it refers to.
 ///
 /// # Errors
-/// `spec.config` has what the operator sets, or a reference of the wrong form.
+/// Fails if `spec.config` has a reserved key or a malformed reference.
 pub fn settings(connect: &KafkaConnect, access: &Access) -> Result<(Settings, BTreeSet<Reference>), Trouble> {
     let namespace = connect.namespace().unwrap_or_default();
     let mut given: Settings =
         connect.spec.config.iter().map(|(name, value)| (name.clone(), value.text())).collect();
     if given.contains_key("bootstrap.servers") {
         let message =
-            "config bootstrap.servers: spec.cluster or spec.bootstrapServers says that; take it out";
+            "config bootstrap.servers: remove it, and use spec.cluster or spec.bootstrapServers instead";
         return Err(Trouble::new("InvalidSpec", message));
     }
     if let Some(name) = given.keys().find(|name| RESERVED.iter().any(|begin| name.starts_with(begin))) {
-        let message = format!("config {name}: workers listen at port {REST_PORT} of their pods; take it out");
+        let message =
+            format!("config {name}: remove it; workers always listen on port {REST_PORT} of their pods");
         return Err(Trouble::new("InvalidSpec", message));
     }
     let mut all = access.settings.clone();
@@ -131,15 +134,15 @@ pub fn settings(connect: &KafkaConnect, access: &Access) -> Result<(Settings, BT
         ),
         (format!("config.providers.{PROVIDER}.param.allowed.paths"), FOLDER.to_owned()),
     ]);
-    // The script that starts a worker adds it to the folders that the image has.
+    // The start script appends this value to the image's plugin directories.
     all.remove("plugin.path");
     Ok((all, named))
 }
 
-/// The content of the workers' ConfigMap.
+/// Returns the files of the workers' ConfigMap.
 ///
 /// # Errors
-/// `spec.loggers` has a level that there is not.
+/// Fails if `spec.loggers` has an unknown level.
 pub fn files(
     connect: &KafkaConnect,
     access: &Access,
@@ -149,7 +152,7 @@ pub fn files(
         DEFAULT_LEVELS.map(|(logger, level)| (logger.to_owned(), level.to_owned())).into();
     for (logger, level) in &connect.spec.loggers {
         let Some(level) = LEVELS.iter().find(|known| known.eq_ignore_ascii_case(level.trim())) else {
-            let message = format!("spec.loggers {logger}: {level} is none of {}", LEVELS.join(", "));
+            let message = format!("spec.loggers {logger}: {level} is not one of {}", LEVELS.join(", "));
             return Err(Trouble::new("InvalidSpec", message));
         };
         levels.insert(logger.clone(), (*level).to_owned());
@@ -163,7 +166,7 @@ pub fn files(
     Ok(files)
 }
 
-/// For Log4j 2, which Kafka has from 4.0 on, and for Log4j 1.
+/// Returns the config files for Log4j 2, which Kafka uses since 4.0, and for Log4j 1.
 fn log_settings(mut levels: Settings) -> [(&'static str, String); 2] {
     let root = levels.remove("root").unwrap_or_default();
     let mut new = format!(
@@ -183,7 +186,7 @@ fn log_settings(mut levels: Settings) -> [(&'static str, String); 2] {
     [("log4j2.properties", new), ("log4j.properties", old)]
 }
 
-/// As `java.util.Properties` reads them.
+/// Formats a config for `java.util.Properties`.
 fn properties(settings: &Settings) -> String {
     settings.iter().fold(String::new(), |mut text, (name, value)| {
         let _ = writeln!(text, "{}={}", escaped(name, true), escaped(value, false));

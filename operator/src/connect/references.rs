@@ -1,21 +1,22 @@
-//! `${secrets:NAME:KEY}` in settings. The operator gathers such keys in one Secret that workers have mounted, and Kafka's own
-//! provider of files reads them there: no value passes through the REST interface or the topic of settings. Pure.
+//! Resolves `${secrets:NAME:KEY}` references in configs. The operator collects the referenced keys in one
+//! Secret that workers mount, and Kafka's `DirectoryConfigProvider` reads them from there. No value passes
+//! through the REST API or the config topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Trouble;
 use crate::hash::fnv1a;
 
-/// Settings as Kafka Connect reads them.
+/// A Kafka Connect config.
 pub type Settings = BTreeMap<String, String>;
-/// What was found for each reference, or why nothing was.
+/// The value of each reference, or the reason why it is unavailable.
 pub type Values = BTreeMap<Reference, Result<Found, String>>;
 
-/// Where workers have the gathered Secret, and what their settings call the provider that reads it.
+/// Mount path of the collected Secret, and name of the config provider that reads it.
 pub const FOLDER: &str = "/mnt/milena/secrets";
 pub const PROVIDER: &str = "milena";
 const BEGIN: &str = "${secrets:";
-/// Shorter values are in too many messages by chance to be hidden there.
+/// Minimum length of a value to redact. Shorter values occur in too many messages by chance.
 const SHORTEST_HIDDEN: usize = 4;
 
 /// One key of one Secret.
@@ -26,44 +27,45 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Its key in the gathered Secret. No Secret's name has a `_`.
+    /// Returns the key in the collected Secret. It is unambiguous, because Secret names cannot contain `_`.
     pub fn file(&self) -> String {
         format!("{}_{}", self.secret, self.key)
     }
 }
 
-/// The value of a key.
+/// The value of a Secret key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Found {
     pub value: Vec<u8>,
-    /// Changes with the value. Made with the Secret's uid, so that it lets nobody try out passwords.
+    /// A hash of the value, salted with the Secret's UID so that it cannot be used to guess passwords.
     pub version: u64,
 }
 
 impl Found {
     pub fn new(uid: &str, value: &[u8]) -> Self {
-        // A file that an editor or `echo` wrote ends its line, which is no part of a password.
+        // Editors and `echo` append a newline, which is not part of the password.
         let line = value.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let line = line.filter(|line| !line.contains(&b'\n') && str::from_utf8(line).is_ok());
         let value = line.unwrap_or(value).to_vec();
         Self { version: fnv1a(&[uid.as_bytes(), &value].concat()), value }
     }
 
-    /// A key of the gathered Secret that is there only with this value: a worker that has it has the value.
+    /// Returns a key that the collected Secret only has together with this value. A worker that sees the key
+    /// also has the value.
     pub fn marker(&self) -> String {
         format!("_{:016x}", self.version)
     }
 }
 
-/// What stands for a file of the gathered Secret in a worker.
+/// Returns the config provider placeholder for a file of the collected Secret.
 pub fn placeholder(file: &str) -> String {
     format!("${{{PROVIDER}:{FOLDER}:{file}}}")
 }
 
-/// Puts placeholders in the place of all references, and answers with these.
+/// Replaces all references with placeholders, and returns the references.
 ///
 /// # Errors
-/// One has another form, or names another namespace.
+/// Fails if a reference is malformed or points to another namespace.
 pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Reference>, Trouble> {
     let mut all = BTreeSet::new();
     for (name, value) in settings {
@@ -81,9 +83,9 @@ pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Refe
     Ok(all)
 }
 
-/// A reference without its beginning, and what follows it.
+/// Parses the text after `${secrets:` into a reference and the remaining text.
 fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), String> {
-    let form = || "a key of a Secret is named as ${secrets:NAME:KEY}".to_owned();
+    let form = || "a Secret reference must have the form ${secrets:NAME:KEY}".to_owned();
     let (inner, rest) = text.split_once('}').ok_or_else(form)?;
     let (path, key) = inner.split_once(':').ok_or_else(form)?;
     let secret = match path.split_once('/') {
@@ -101,10 +103,10 @@ fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), Str
     if is_legal && !secret.starts_with('.') { Ok((reference, rest)) } else { Err(form()) }
 }
 
-/// The values of all these references.
+/// Returns the values of all references.
 ///
 /// # Errors
-/// One is missing, or has not been read yet.
+/// Fails if a value is missing or has not been read yet.
 pub fn look_up<'a>(references: &BTreeSet<Reference>, values: &'a Values) -> Result<Vec<&'a Found>, Trouble> {
     let one = |reference: &Reference| match values.get(reference) {
         Some(Ok(found)) => Ok(found),
@@ -114,18 +116,19 @@ pub fn look_up<'a>(references: &BTreeSet<Reference>, values: &'a Values) -> Resu
     references.iter().map(one).collect()
 }
 
-/// A text that changes with each of these values.
+/// Returns a hash that changes with any of these values.
 pub fn version(found: &[&Found]) -> String {
     let versions: Vec<u8> = found.iter().flat_map(|found| found.version.to_be_bytes()).collect();
     format!("{:016x}", fnv1a(&versions))
 }
 
-/// A message without any of the values: connectors quote their settings in errors, and a status is read by many.
+/// Redacts Secret values in a message. Connectors quote their config in errors, and many users can read a
+/// status.
 pub fn hide(message: &str, values: Option<&Values>) -> String {
     let found = values.into_iter().flat_map(|values| values.values().flatten());
     let mut texts: Vec<&str> = found.filter_map(|found| str::from_utf8(&found.value).ok()).collect();
     texts.retain(|text| text.len() >= SHORTEST_HIDDEN);
-    // One may be a part of another.
+    // Replace longer values first, because one value may contain another.
     texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
     texts.into_iter().fold(message.to_owned(), |message, text| message.replace(text, "[hidden]"))
 }

@@ -1,4 +1,4 @@
-//! What people see of a KafkaConnect and of a KafkaConnector.
+//! Builds the statuses of KafkaConnects and KafkaConnectors.
 
 use std::net::SocketAddr;
 
@@ -15,14 +15,15 @@ use super::references::hide;
 use super::{Trouble, Workers};
 
 pub const READY: &str = "Ready";
-/// Most tasks and topics in a status, and most bytes of offsets.
+/// Maximum number of tasks and of topics in a status.
 pub const MAX_LISTED: usize = 200;
+/// Maximum size of the offsets in a status.
 const MAX_OFFSET_BYTES: usize = 32_000;
 
-/// Reason and message of what is as its spec says, or of what is not.
+/// The reason and message of a true (`Ok`) or false (`Err`) condition.
 pub type Verdict = Result<(&'static str, String), Trouble>;
 
-/// The time of the transition stays while the status does.
+/// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
 pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation: Option<i64>) -> Condition {
     let (status, reason, message) = match verdict {
         Ok((reason, message)) => ("True", reason, message),
@@ -39,13 +40,13 @@ pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation
     }
 }
 
-/// To the second, as the API server keeps times.
+/// Returns the current time in whole seconds, as the API server stores it.
 pub fn now() -> Timestamp {
     let now = Timestamp::now();
     Timestamp::from_second(now.as_second()).unwrap_or(now)
 }
 
-/// How a connector fares whose settings are those of its spec.
+/// Computes the `Ready` condition of a connector whose config matches its spec.
 pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
     if seen.connector.state == "FAILED" {
         let error = error_of(&seen.connector, workers).unwrap_or_default();
@@ -54,8 +55,11 @@ pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
     let failed: Vec<&Part> = seen.tasks.iter().filter(|task| task.state == "FAILED").collect();
     if let Some(first) = failed.first() {
         let (id, error) = (first.id, error_of(first, workers).unwrap_or_default());
-        let others =
-            if failed.len() > 1 { format!(", as {} others have", failed.len() - 1) } else { String::new() };
+        let others = if failed.len() > 1 {
+            format!(", as have {} other tasks", failed.len() - 1)
+        } else {
+            String::new()
+        };
         return Err(Trouble::new("TaskFailed", format!("task {id} has failed{others}: {error}")));
     }
     if !seen.is(state) {
@@ -65,9 +69,10 @@ pub fn judge(seen: &Seen, state: ConnectorState, workers: &Workers) -> Verdict {
     match state {
         ConnectorState::Running if seen.tasks.is_empty() => Err(Trouble::new(
             "NoTasks",
-            "the connector runs and has no tasks: they are being made, or its settings select nothing to copy",
+            "the connector is running but has no tasks: either they are still being created, or its config \
+             selects nothing to copy",
         )),
-        ConnectorState::Running => Ok(("Running", "the connector and its tasks run".to_owned())),
+        ConnectorState::Running => Ok(("Running", "the connector and its tasks are running".to_owned())),
         ConnectorState::Paused => Ok(("Paused", "the connector and its tasks are paused".to_owned())),
         ConnectorState::Stopped => Ok(("Stopped", "the connector is stopped".to_owned())),
     }
@@ -88,10 +93,10 @@ fn error_of(part: &Part, workers: &Workers) -> Option<String> {
     Some(explain_trace(&hide(part.trace.as_deref()?, workers.secrets.as_ref())))
 }
 
-/// As many of the answer to `GET /connectors/NAME/offsets` as a status takes, in an order that stays.
+/// Returns as many entries from `GET /connectors/NAME/offsets` as fit into a status, in a stable order.
 pub fn offsets(answer: &Value, workers: &Workers) -> Vec<PodPart> {
     let all = answer.get("offsets").and_then(Value::as_array).into_iter().flatten();
-    // A source may name its partitions by a URL with the password in it.
+    // A source connector may identify its partitions by a URL that contains a password.
     let mut texts: Vec<String> = all.map(|one| hide(&one.to_string(), workers.secrets.as_ref())).collect();
     let mut bytes = 0;
     let partition = |text: &String| {
@@ -107,7 +112,8 @@ pub fn offsets(answer: &Value, workers: &Workers) -> Vec<PodPart> {
         .filter_map(|text| serde_json::from_str(text).ok())
         .filter(Value::is_object)
         .map(|mut one| {
-            // The API server drops them from a merge patch, and the status would be written again at each look.
+            // The API server drops nulls from a merge patch, so the status would be rewritten on every
+            // reconcile.
             drop_nulls(&mut one);
             PodPart(one)
         })

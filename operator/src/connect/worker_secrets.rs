@@ -1,5 +1,5 @@
-//! The Secret in which workers find the keys that settings name. It changes under running workers, so none restarts for a
-//! connector's password.
+//! Maintains the Secret that collects all referenced keys. It is updated in place, so workers do not restart
+//! when a connector's password changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,12 @@ use crate::namespaces::CONNECTION_COMPONENT;
 use crate::ownership::Owner;
 use crate::secrets::{Component, Secrets, rbac};
 
-/// Annotation of a worker's pod: the version of the Secret. A kubelet renews a pod's files when the pod changes, and
-/// otherwise only after a minute or two.
+/// Annotation of a worker pod with the Secret's version. The kubelet refreshes mounted files when the pod
+/// changes, and otherwise only after a minute or two.
 const SECRETS_VERSION: &str = "milena.dev/secrets-version";
 
-/// The gathered Secret as it is. In a namespace without a KafkaCluster the operator first gives itself the right to it.
+/// Reads the collected Secret. In a namespace without a KafkaCluster, the operator first grants itself access
+/// to Secrets.
 pub async fn read_gathered(context: &Context, connect: &KafkaConnect) -> Result<Option<Secret>, Error> {
     let (namespace, name) = (connect.namespace().unwrap_or_default(), secret_name(connect));
     let secrets = Secrets::new(context, &namespace);
@@ -37,7 +38,7 @@ pub async fn read_gathered(context: &Context, connect: &KafkaConnect) -> Result<
     }
 }
 
-/// Reads each Secret that is named once.
+/// Reads the referenced values, with one request per Secret.
 pub async fn read_values(
     context: &Context,
     namespace: &str,
@@ -54,14 +55,14 @@ pub async fn read_values(
 
 pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found, String> {
     let Reference { secret: name, key } = reference;
-    let secret = secret.ok_or_else(|| format!("there is no Secret {name}: make it, with the key {key}"))?;
+    let secret = secret.ok_or_else(|| format!("there is no Secret {name}: create it with the key {key}"))?;
     let label = |name: &str| secret.labels().get(name).map(String::as_str);
-    // A KafkaUser's Secret has the second label where its cluster is in another namespace.
+    // A KafkaUser's Secret has the `connection` label if its cluster is in another namespace.
     let is_of_user =
         [Some(Component::User.name()), Some(CONNECTION_COMPONENT)].contains(&label(names::COMPONENT));
-    // With the key of the cluster's authority a connector could be any user.
+    // With the key of the cluster CA, a connector could impersonate any user.
     if label(names::MANAGED_BY) == Some(MANAGER) && !is_of_user {
-        return Err(format!("the Secret {name} is the operator's own, and is not handed to workers"));
+        return Err(format!("the Secret {name} is internal to the operator and cannot be passed to workers"));
     }
     let Some(value) = secret.data.as_ref().and_then(|data| data.get(key)) else {
         let keys: Vec<&str> = secret.data.iter().flatten().map(|(key, _)| key.as_str()).collect();
@@ -70,8 +71,8 @@ pub fn value_of(secret: Option<&Secret>, reference: &Reference) -> Result<Found,
     Ok(Found::new(&secret.uid().unwrap_or_default(), &value.0))
 }
 
-/// What the gathered Secret is to hold. A file that was there stays while it `is_used`: what runs with settings of before
-/// reads it again at each restart.
+/// Returns the content of the collected Secret. An old file is kept while it `is_used`, because anything that
+/// still has the old config reads it on every restart.
 pub fn content(
     values: &Values,
     before: Option<&Secret>,
@@ -88,7 +89,7 @@ pub fn content(
     all
 }
 
-/// Has kubelets bring that version of the Secret into these pods now.
+/// Annotates the pods so that kubelets refresh the mounted Secret immediately.
 pub async fn hasten(context: &Context, pods: &[Pod], secret: &Secret) -> Result<(), Error> {
     let Some(version) = secret.resource_version().filter(|_| secret.data.is_some()) else { return Ok(()) };
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &secret.namespace().unwrap_or_default());

@@ -34,10 +34,10 @@ use crate::hash::fnv1a;
 use crate::reconciler::{Reconciler, Requeue};
 use crate::watch::name_of;
 
-/// The answer to `GET /connectors?expand=info`: by connector, its settings and its type.
+/// The response to `GET /connectors?expand=info`: the config and type of each connector.
 type Listing = BTreeMap<String, Value>;
 
-/// What workers are started with.
+/// The workers' startup config.
 struct Plan {
     access: Access,
     settings: Settings,
@@ -53,15 +53,15 @@ pub struct ConnectReconciler {
     /// Keeps the namespace claimed.
     _claim: Arc<()>,
     applier: Applier,
-    /// What the gathered Secret has.
+    /// The values in the collected Secret.
     secrets: Values,
-    /// Whether the platform gives each pod its user.
+    /// Whether the platform assigns user ids to pods.
     assigns_users: Option<bool>,
-    /// The last look found every worker with the newest settings.
+    /// Whether the last reconcile found all workers ready and up to date.
     is_settled: bool,
-    /// The gathered Secret has changed in this look.
+    /// Whether this reconcile changed the collected Secret.
     has_new_secrets: bool,
-    /// Counts looks, each of which asks another worker: one may hang.
+    /// Reconcile counter. Each reconcile queries a different worker, in case one hangs.
     turn: usize,
 }
 
@@ -163,7 +163,8 @@ impl ConnectReconciler {
         Ok(())
     }
 
-    /// Applies all objects, and answers with the StatefulSet. Connectors get their Secrets whatever is wrong with the workers' spec.
+    /// Applies all objects and returns the StatefulSet. Connectors get their Secrets even if the workers'
+    /// spec is invalid.
     async fn apply(
         &mut self,
         connectors: &[Arc<KafkaConnector>],
@@ -172,7 +173,7 @@ impl ConnectReconciler {
     ) -> Result<Result<DynamicObject, Trouble>, Error> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         if is_left_alone(&*self.object) {
-            return Ok(Err(Trouble::new("Paused", "the operator leaves the workers' objects alone")));
+            return Ok(Err(Trouble::new("Paused", "reconciliation of the workers' objects is paused")));
         }
         let plan = self.find_access().await?.and_then(|access| {
             let (settings, named) = properties::settings(&connect, &access)?;
@@ -203,7 +204,7 @@ impl ConnectReconciler {
         };
         let set = objects::stateful_set(&connect, &pod::template(&connect, &basis));
         let set = self.applier.apply(&context, &set).await?;
-        // Workers of before log in as that user until they are gone.
+        // Old workers authenticate as this user until they are replaced.
         let is_needless =
             access.own_user.is_none() && connect.spec.user != Some(objects::base_name(&connect));
         if is_needless && !self.is_settled && judge(&connect, &set, pods, true).is_ok() {
@@ -212,7 +213,8 @@ impl ConnectReconciler {
         Ok(Ok(set))
     }
 
-    /// How workers reach brokers. Makes their KafkaUser, and waits for it.
+    /// Resolves how workers connect to brokers. Creates their KafkaUser if necessary, and reports a problem
+    /// until it is ready.
     async fn find_access(&mut self) -> Result<Result<Access, Trouble>, Error> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let Some(name) = access::cluster_name(&connect) else {
@@ -226,7 +228,7 @@ impl ConnectReconciler {
             self.shared.clusters.find(&name).and_then(|handle| handle.state().cluster.clone())
         else {
             let message = format!(
-                "there is no KafkaCluster {} in the namespace {}: make it, or change spec.cluster",
+                "there is no KafkaCluster {} in the namespace {}: create it, or change spec.cluster",
                 name.1, name.0
             );
             return Ok(Err(Trouble::new("ClusterNotFound", message)));
@@ -237,7 +239,7 @@ impl ConnectReconciler {
         if let Some(name) = &connect.spec.user {
             user = within(users.get_opt(name)).await?;
             if user.is_none() {
-                let message = format!("there is no KafkaUser {name}: make it, or leave spec.user out");
+                let message = format!("there is no KafkaUser {name}: create it, or remove spec.user");
                 return Ok(Err(Trouble::new("UserNotReady", message)));
             }
         }
@@ -265,7 +267,7 @@ impl ConnectReconciler {
         }
         let before = worker_secrets::read_gathered(&context, &connect).await?;
         let values = worker_secrets::read_values(&context, &namespace, &named).await?;
-        // Only then is it known what is in use.
+        // The keys in use are only known once the workers run the current spec.
         let is_current = connect
             .status
             .as_ref()
@@ -280,7 +282,8 @@ impl ConnectReconciler {
         let content = worker_secrets::content(&values, before.as_ref(), is_used);
         let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
         self.secrets = values;
-        // In the next look: a kubelet has to have seen the Secret before it sees the pod.
+        // Annotate the pods in the next reconcile, because the kubelet must see the Secret before the pod
+        // update.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
             Some(secret) => worker_secrets::hasten(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,
@@ -301,7 +304,8 @@ impl ConnectReconciler {
         self.shared.workers().insert(name_of(connect), Arc::new(Workers { ready, secrets, lags }));
     }
 
-    /// By what the workers have, not by a finalizer: an object goes at once, also while no worker or operator runs.
+    /// Deletes managed connectors that have no KafkaConnector. This needs no finalizer, so a resource can be
+    /// deleted even while the workers or the operator are down.
     async fn delete_connectors_without_objects(
         &self,
         worker: SocketAddr,
@@ -322,14 +326,18 @@ impl ConnectReconciler {
             self.context.may_write()?;
             match rest::send(worker, Method::DELETE, &format!("/connectors/{name}"), None).await {
                 Ok(_) => {
-                    tracing::info!(namespace = connect.0, name, "a connector whose object is gone is deleted")
+                    tracing::info!(
+                        namespace = connect.0,
+                        name,
+                        "deleted a connector whose KafkaConnector was deleted"
+                    )
                 }
                 Err(failure) => {
                     tracing::warn!(
                         namespace = connect.0,
                         name,
                         error = failure.message(),
-                        "a connector could not be deleted; trying again"
+                        "failed to delete a connector; retrying"
                     );
                 }
             }
@@ -338,7 +346,7 @@ impl ConnectReconciler {
     }
 }
 
-/// Of a worker that serves and stays.
+/// Returns the REST API address of a worker that is ready and not terminating.
 fn rest_address(pod: &Pod) -> Option<SocketAddr> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     status.conditions.iter().flatten().find(|one| one.type_ == READY && one.status == "True")?;
@@ -350,19 +358,20 @@ fn user_trouble(user: &KafkaUser) -> Option<Trouble> {
     let why = match conditions.find(|one| one.type_ == READY) {
         Some(ready) if ready.status == "True" => return None,
         Some(ready) => &ready.message,
-        None => "its login is being made",
+        None => "its credentials are being created",
     };
     Some(Trouble::new("UserNotReady", format!("the KafkaUser {} is not ready: {why}", user.name_any())))
 }
 
-/// Whether all workers serve as the StatefulSet `set` says.
+/// Computes the `Ready` condition: whether all workers are ready and match the StatefulSet `set`.
 pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answered: bool) -> Verdict {
     let artifacts = connect.spec.plugins.iter().flat_map(|plugin| &plugin.artifacts);
     let volumes = set.data.pointer("/spec/template/spec/volumes").and_then(Value::as_array);
     let mounted = volumes.into_iter().flatten().filter(|volume| volume.get("image").is_some()).count();
-    // An API server without the feature drops the field, and says nothing.
+    // An API server without the feature silently drops the field.
     if mounted < artifacts.filter(|artifact| artifact.kind == ArtifactType::Image).count() {
-        let message = "this Kubernetes has no image volumes: give the artifacts in spec.plugins `type: copy` and a path";
+        let message = "this Kubernetes cluster does not support image volumes: set `type: copy` and a path for the \
+             artifacts in spec.plugins";
         return Err(Trouble::new("NoImageVolumes", message));
     }
     let staying = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
@@ -380,20 +389,21 @@ pub fn judge(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_answ
     if serving != wanted || pods.len() != wanted {
         let name = objects::base_name(connect);
         let hint = if pods.len() < wanted {
-            format!("; where pods stay missing, `kubectl describe statefulset {name}` tells why")
+            format!("; if pods stay missing, see `kubectl describe statefulset {name}`")
         } else {
             String::new()
         };
         return Err(Trouble::new(
             "Starting",
-            format!("{serving} of {wanted} workers serve with the newest settings{hint}"),
+            format!("{serving} of {wanted} workers are ready and up to date{hint}"),
         ));
     }
     if wanted > 0 && !has_answered {
         let message = format!(
-            "workers do not answer the operator at port {REST_PORT}: see their logs, and NetworkPolicies"
+            "the workers do not respond to the operator on port {REST_PORT}: check their logs and any \
+             NetworkPolicies"
         );
         return Err(Trouble::new("NoAnswer", message));
     }
-    Ok((READY, format!("{serving} of {wanted} workers serve")))
+    Ok((READY, format!("{serving} of {wanted} workers are ready")))
 }

@@ -1,4 +1,4 @@
-//! Originals and delegates by their cluster, as the watches of KafkaTopics and KafkaUsers bring them.
+//! Caches originals and delegates per cluster, from the KafkaTopic and KafkaUser watches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,14 +10,14 @@ use tokio::sync::Notify;
 use super::{Delegate, Kind};
 use crate::watch::{Change, ObjectName, name_of, trim};
 
-/// The objects of one kind.
+/// The originals and delegates of one kind.
 #[derive(Clone, Debug)]
 pub struct Shelf<K> {
-    /// By namespace and name.
+    /// Originals by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
-    /// By name.
+    /// Delegates by name.
     pub delegates: BTreeMap<String, Arc<Delegate<K>>>,
-    /// The highest resourceVersion that the watch has shown of a delegate.
+    /// The highest resourceVersion of a delegate that the watch has delivered.
     watched: u64,
 }
 
@@ -28,12 +28,12 @@ impl<K> Default for Shelf<K> {
 }
 
 impl<K: Kind> Shelf<K> {
-    /// Whether there is neither an original nor a delegate.
+    /// Returns whether there are no originals and no delegates.
     pub fn is_empty(&self) -> bool {
         self.originals.is_empty() && self.delegates.is_empty()
     }
 
-    /// Keeps an original, unless an answer has shown a newer one.
+    /// Stores an original, unless a write response has already stored a newer version.
     pub fn put_original(&mut self, original: K) {
         let name = name_of(&original);
         if self.originals.get(&name).is_none_or(|known| !is_newer(&**known, &original)) {
@@ -41,7 +41,7 @@ impl<K: Kind> Shelf<K> {
         }
     }
 
-    /// The same for a delegate.
+    /// Stores a delegate, unless a write response has already stored a newer version.
     pub fn put_delegate(&mut self, delegate: Arc<Delegate<K>>) {
         let name = delegate.object.name_any();
         if self.delegates.get(&name).is_none_or(|known| !is_newer(&known.object, &delegate.object)) {
@@ -58,7 +58,7 @@ fn is_newer<K: Resource>(known: &K, other: &K) -> bool {
     known.meta().uid == other.meta().uid && version(known) > version(other)
 }
 
-/// The objects of both kinds.
+/// The originals and delegates of both kinds.
 #[derive(Default)]
 pub struct Shelves {
     /// KafkaTopics.
@@ -71,19 +71,19 @@ pub struct Shelves {
 pub struct Books {
     /// Namespace and name of the KafkaCluster.
     pub cluster: ObjectName,
-    /// Wakes the task that looks after them.
+    /// Wakes the task that reconciles them.
     pub wake: Notify,
     shelves: Mutex<Shelves>,
 }
 
 impl Books {
-    /// The objects of one kind as they are now.
+    /// Returns a snapshot of one kind.
     pub fn shelf<K: Kind>(&self) -> Shelf<K> {
         K::shelf(&mut lock(&self.shelves)).clone()
     }
 
-    /// Keeps what the API server has answered to a write, so that it is not written again. What the watch has shown to be gone
-    /// meanwhile stays gone.
+    /// Stores the response to a write, so that the write is not repeated. An object that the watch has since
+    /// reported as deleted stays deleted.
     pub fn put_answer<K: Kind>(&self, answer: K) {
         let (answer, mut shelves) = (trim(answer), lock(&self.shelves));
         let (shelf, name) = (K::shelf(&mut shelves), name_of(&answer));
@@ -97,17 +97,18 @@ impl Books {
     }
 }
 
-/// The books of all clusters that have any.
+/// The caches of all clusters that have originals or delegates.
 #[derive(Default)]
 pub struct DelegateRegistry {
     clusters: Mutex<HashMap<ObjectName, Arc<Books>>>,
-    /// Those that have no task yet.
+    /// Caches whose task has not been started yet.
     new: Mutex<Vec<Arc<Books>>>,
     has_new: Notify,
 }
 
 impl DelegateRegistry {
-    /// Notes a change. Answers with it where it is of an object in its cluster's own namespace, which a delegate is, too.
+    /// Records a change. Returns it unless it concerns an original, so changes of delegates and ordinary
+    /// objects pass through.
     pub fn sort_out<K: Kind>(&self, change: Change<K>) -> Option<Change<K>> {
         let (name, cluster) = match &change {
             Change::Applied(object) | Change::Found(object) | Change::Deleted(object) => {
@@ -148,7 +149,7 @@ impl DelegateRegistry {
     }
 
     fn edit<K: Kind>(&self, cluster: ObjectName, adds: bool, edit: impl FnOnce(&mut Shelf<K>)) {
-        // Held throughout, so that no books are closed while something is put into them.
+        // Hold the lock throughout, so that a cache is not removed while an object is added to it.
         let mut clusters = lock(&self.clusters);
         if !adds && !clusters.contains_key(&cluster) {
             return;
@@ -163,20 +164,20 @@ impl DelegateRegistry {
         books.wake.notify_one();
     }
 
-    /// Something else of a cluster has changed.
+    /// Wakes a cluster's task after some other change to the cluster.
     pub fn wake(&self, cluster: &ObjectName) {
         if let Some(books) = lock(&self.clusters).get(cluster) {
             books.wake.notify_one();
         }
     }
 
-    /// Waits for books that have no task yet.
+    /// Waits for caches whose task has not been started yet.
     pub async fn opened(&self) -> Vec<Arc<Books>> {
         self.has_new.notified().await;
         std::mem::take(&mut *lock(&self.new))
     }
 
-    /// Forgets books in which nothing is left, and says so.
+    /// Removes a cache if it is empty. Returns whether it did.
     pub fn close_if_empty(&self, books: &Books) -> bool {
         let mut clusters = lock(&self.clusters);
         let shelves = lock(&books.shelves);
@@ -188,7 +189,7 @@ impl DelegateRegistry {
     }
 }
 
-/// A panic elsewhere left plain data, which the watches go on correcting.
+/// Locks a mutex and ignores poisoning. The data is plain state that the watches keep correcting.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,11 +1,11 @@
-//! Which replica may claim the operator's Lease, and when. Pure.
+//! Decides when a candidate may acquire a Lease. Does no I/O.
 
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 
-/// Another replica's Lease as it was first seen, on the observer's own clock: the clocks of two machines are never
-/// compared.
+/// Another holder's Lease, and when it was first seen by the local clock. Clocks of different machines are
+/// never compared.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Seen {
     spec: LeaseSpec,
@@ -13,26 +13,26 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// When it is free if it is not renewed: after the duration that its holder asked for, or `default`.
+    /// Returns when the Lease expires without a renewal: after its own duration, or else `default`.
     pub fn free_at(&self, default: Duration) -> Instant {
         let asked = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         self.since + asked.map_or(default, Duration::from_secs)
     }
 }
 
-/// What a candidate is to do.
+/// What a candidate should do.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Claim {
-    /// The Lease is this candidate's; renew it.
+    /// The candidate holds the Lease and should renew it.
     Renew,
-    /// The Lease is free; take it.
+    /// The Lease is free and should be acquired.
     Take,
-    /// Another replica holds it; look again, and hand back what was seen.
+    /// Another candidate holds the Lease. Pass this value to the next call.
     Wait(Seen),
 }
 
-/// Judges a Lease: it is free if no replica holds it, or if it was seen unchanged for the whole duration that its holder
-/// asked for.
+/// Decides what to do with a Lease. It is free if it has no holder, or was seen unchanged for its whole
+/// duration.
 pub fn decide(
     identity: &str,
     spec: &LeaseSpec,
@@ -94,7 +94,7 @@ mod tests {
         );
         let late = start + Duration::from_secs(4);
         assert_eq!(decide("me", &held("other", 1), Some(seen.clone()), late, DEFAULT), Claim::Take);
-        // Renewed meanwhile: the wait begins anew.
+        // After a renewal, the wait starts over.
         let Claim::Wait(again) = decide("me", &held("other", 2), Some(seen), late, DEFAULT) else {
             panic!("taken")
         };

@@ -1,5 +1,6 @@
-//! Operators of version 0.1.0 claim no namespace. They show by what every operator does at once: it takes a condition that is not its
-//! own out of a KafkaCluster's status. Finding that out needs no right beyond the namespace, and disturbs no broker.
+//! Detects operators of version 0.1.0, which do not claim namespaces. Like every operator, they immediately
+//! remove unknown conditions from a KafkaCluster's status. Testing for that needs no permissions outside the
+//! namespace and does not disturb brokers.
 
 use std::time::Duration;
 
@@ -15,13 +16,14 @@ use crate::api::{MANAGER, within};
 use crate::context::Context;
 use crate::error::Error;
 
-/// The type of the condition.
+/// Type of the probe condition.
 const QUESTION: &str = "OtherOperator";
-/// How often it is looked whether the condition is still there.
+/// Interval between checks whether the condition still exists.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Whether another operator looks after a cluster within `patience`. This one must leave it alone meanwhile; its first status takes
-/// the condition out where no other did.
+/// Returns whether another operator reconciles the cluster within `patience`. This operator must not
+/// reconcile it in the meantime. If no other operator removes the condition, this operator's first status
+/// write does.
 pub async fn is_looked_after(
     context: &Context,
     cluster: &KafkaCluster,
@@ -49,7 +51,7 @@ pub async fn is_looked_after(
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let began = Instant::now();
     within(api.patch_status(&name, &parameters, &Patch::Merge(patch))).await?;
-    // The other's write takes as long as this one.
+    // The other operator's write takes about as long as this write did.
     let until = Instant::now() + patience + began.elapsed();
     while Instant::now() < until {
         sleep(LOOK_AGAIN).await;

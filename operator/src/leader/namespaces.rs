@@ -1,6 +1,8 @@
-//! One operator looks after a namespace: two would each make the brokers' pods their own way, without end. A Lease in the namespace
-//! names that installation, whichever of its replicas works. Any other stands back there, says so, and takes over once the Lease is no
-//! longer renewed.
+//! Ensures that only one operator installation manages a namespace. Two installations would overwrite each
+//! other's pod templates forever.
+//!
+//! A Lease in each namespace names the installation, regardless of which replica is the leader. Any other
+//! installation stays passive in that namespace, reports that, and takes over once the Lease expires.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -23,22 +25,25 @@ use crate::error::Error;
 use crate::state::Handle;
 use crate::watch::name_of;
 
-/// The Lease in each namespace. With its dot it is called as no broker and no release is.
+/// Name of the Lease in each namespace. The dot keeps it distinct from the Leases of brokers and Helm
+/// releases.
 const LEASE: &str = "milena.operator";
-/// It outlasts a restart and an upgrade of its holder, and is not given back for the same reason.
+/// Lease duration. It must outlast a restart or upgrade of the holder, which is also why the Lease is never
+/// released.
 const DURATION: Duration = Duration::from_secs(20);
-/// How often it is renewed, or looked at.
+/// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_secs(3);
-/// Wait after the API server did not answer.
+/// Delay after a failed request.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// So long another operator that works takes at most to show itself.
+/// Maximum time that another active operator needs to reveal itself.
 const TIME_TO_SHOW: Duration = Duration::from_secs(3);
-/// A cluster's condition `Members` that goes so often is taken out by another operator; once or twice it goes with a restore.
+/// If the `Members` condition disappears this many times, another operator is removing it. A restore can
+/// remove it once or twice.
 const UNSAID_BY_ANOTHER: u32 = 3;
-/// Events are kept for an hour.
+/// Interval for repeating the Event, because Events expire after an hour.
 const TELL_AGAIN: Duration = Duration::from_secs(600);
 
-/// The namespaces that this operator wants to look after. A clone is the same thing.
+/// The namespaces that this operator tries to claim. Clones share the same state.
 #[derive(Clone)]
 pub struct Namespaces {
     context: Context,
@@ -46,16 +51,16 @@ pub struct Namespaces {
 }
 
 struct Wanted {
-    /// Whether this replica works there.
+    /// Whether this replica is active in the namespace.
     works: watch::Receiver<bool>,
     clusters: Vec<Weak<Handle>>,
-    /// Tasks that belong to no cluster each hold a clone.
+    /// Each task that belongs to no cluster holds a clone.
     claim: Arc<()>,
     wake: Arc<Notify>,
 }
 
 impl Namespaces {
-    /// Claims at once those that the operator was given by name.
+    /// Starts claiming the namespaces in `--watch-namespaces` immediately.
     pub fn claim(context: &Context) -> Self {
         let namespaces = Self { context: context.clone(), wanted: Arc::default() };
         if let Scope::Only(names) = &context.scope {
@@ -67,7 +72,8 @@ impl Namespaces {
         namespaces
     }
 
-    /// What the tasks of a cluster work with: they may write only while its namespace is this operator's.
+    /// Returns the context for a cluster's tasks, which only allows writes while this operator has claimed
+    /// the namespace.
     pub fn context_for(&self, handle: &Arc<Handle>) -> Context {
         let (mut all, name) = (self.wanted(), &handle.name.0);
         let wanted = all.entry(name.clone()).or_insert_with(|| self.begin(name));
@@ -76,7 +82,8 @@ impl Namespaces {
         Context { leader: wanted.works.clone(), ..self.context.clone() }
     }
 
-    /// The same for a task that belongs to no cluster. The namespace stays claimed while the second part is kept.
+    /// Returns such a context for a task that belongs to no cluster. The namespace stays claimed while the
+    /// returned `Arc` is kept.
     pub fn context_in(&self, name: &str) -> (Context, Arc<()>) {
         let mut all = self.wanted();
         let wanted = all.entry(name.to_owned()).or_insert_with(|| self.begin(name));
@@ -100,18 +107,18 @@ impl Namespaces {
         Wanted { works, clusters: Vec::new(), claim: Arc::new(()), wake }
     }
 
-    /// The clusters of a namespace whose tasks run.
+    /// Returns the clusters of a namespace whose tasks are running.
     fn clusters(&self, name: &str) -> Vec<Arc<Handle>> {
         let all = self.wanted();
         all.get(name).into_iter().flat_map(|wanted| &wanted.clusters).filter_map(Weak::upgrade).collect()
     }
 
-    /// Forgets a namespace in which nothing is left to do. Answers whether it did.
+    /// Stops claiming a namespace that has nothing left to manage. Returns whether it did.
     fn forget_if_idle(&self, name: &str, is_ours: bool) -> bool {
         let mut all = self.wanted();
         let Some(wanted) = all.get_mut(name) else { return true };
         wanted.clusters.retain(|handle| handle.strong_count() > 0);
-        // The tasks of a cluster that is gone clear up after it, where they may.
+        // The tasks of a deleted cluster still clean up, if this operator has the namespace.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
         let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
@@ -123,12 +130,12 @@ impl Namespaces {
     }
 }
 
-/// Another operator that looks after the namespace.
+/// Another operator that manages the namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Other {
-    /// By namespace and name of its own Lease, which are those of its Deployment.
+    /// Identified by the namespace and name of its leader election Lease, which match its Deployment.
     Named(String),
-    /// Of version 0.1.0.
+    /// An operator of version 0.1.0.
     Earlier,
 }
 
@@ -137,13 +144,13 @@ struct Claimant {
     api: Api<Lease>,
     namespaces: Namespaces,
     namespace: String,
-    /// What the Lease calls this installation.
+    /// This installation's holder identity in the Lease.
     operator: String,
     ours: watch::Sender<bool>,
     seen: Option<Seen>,
-    /// For which operator this one stands back.
+    /// The operator that this installation yields to.
     other: Option<Other>,
-    /// When each KafkaCluster was told that, by its uid.
+    /// When the last Event about that was published, by KafkaCluster UID.
     told: HashMap<String, Instant>,
 }
 
@@ -162,18 +169,18 @@ impl Claimant {
         loop {
             let leads = *leader.borrow_and_update();
             let wait = match self.claim(leads).await {
-                // The other operator's status is written twice for each question.
+                // Probe less often, because each probe causes two status writes.
                 Ok(()) if self.other == Some(Other::Earlier) => DURATION / 2,
                 Ok(()) | Err(Error::NotFound) => PERIOD,
-                // A quota, or a namespace that is being deleted, must not leave brokers without elections.
+                // A quota or a terminating namespace must not leave brokers without elections.
                 Err(error @ (Error::Refused(_) | Error::Terminating)) => {
                     if !self.ours.send_replace(true) {
-                        tracing::warn!(namespace = self.namespace, %error, "the operator works in a namespace that it cannot claim");
+                        tracing::warn!(namespace = self.namespace, %error, "cannot create the namespace's Lease; managing the namespace without it");
                     }
                     PERIOD
                 }
                 Err(error) => {
-                    tracing::debug!(namespace = self.namespace, %error, "a namespace could not be claimed; trying again");
+                    tracing::debug!(namespace = self.namespace, %error, "failed to claim a namespace; retrying");
                     CLAIM_RETRY_DELAY
                 }
             };
@@ -189,11 +196,12 @@ impl Claimant {
         }
     }
 
-    /// One look at the Lease. A replica that waits only reads, so that it works at once when its turn comes.
+    /// Checks the Lease once. A standby replica only reads it, so that it can start immediately when it
+    /// becomes the leader.
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
-        // After a look that failed the wait begins anew.
+        // After a failed check, the wait for expiry starts over.
         let seen = self.seen.take();
-        // Not even a refusal says that no other operator is there.
+        // Even a forbidden read does not prove that there is no other operator.
         let lease = within(self.api.get_opt(LEASE)).await.map_err(|_| Error::Silent)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
@@ -215,7 +223,7 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.finds_earlier_operator().await? {
             self.stand_back(Other::Earlier).await;
-            // Whichever replica works next is to ask first, too.
+            // Clear the Lease, so that the next leader also probes first.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -237,7 +245,7 @@ impl Claimant {
         }
     }
 
-    /// Whether an operator that claims nothing seems to write statuses beside this replica.
+    /// Returns whether an operator without a claim seems to be writing statuses too.
     fn is_contested(&self, leads: bool) -> bool {
         let works = leads && *self.ours.borrow();
         let mut is_contested = false;
@@ -252,7 +260,8 @@ impl Claimant {
         is_contested
     }
 
-    /// Whether an operator that was installed before this one watches all namespaces, too: a new one is to be its.
+    /// Returns whether an earlier installation also watches all namespaces. It has priority for new
+    /// namespaces.
     async fn has_senior(&self) -> bool {
         let context = self.context();
         if context.scope != Scope::All {
@@ -267,7 +276,8 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Stops working, and asks by a cluster that some operator has looked after.
+    /// Suspends this operator in the namespace, and probes for a 0.1.0 operator on a cluster that has a
+    /// status.
     async fn finds_earlier_operator(&self) -> Result<bool, Error> {
         if !self.context().working().await {
             return Err(Error::NotLeader);
@@ -277,7 +287,7 @@ impl Claimant {
         };
         let Some(cluster) = self.kafka_clusters().into_iter().find(is_telling) else { return Ok(false) };
         self.ours.send_replace(false);
-        // One that was there may be restarting.
+        // Wait longer for an operator that was seen before, because it may be restarting.
         let patience = if self.other == Some(Other::Earlier) { DURATION } else { TIME_TO_SHOW };
         legacy_operator::is_looked_after(self.context(), &cluster, patience).await
     }
@@ -285,21 +295,25 @@ impl Claimant {
     fn work(&mut self) {
         self.ours.send_if_modified(|ours| !std::mem::replace(ours, true));
         if self.other.take().is_some() {
-            tracing::info!(namespace = self.namespace, "the other operator is gone: this one takes over");
+            tracing::info!(
+                namespace = self.namespace,
+                "the other operator is gone; taking over the namespace"
+            );
         }
     }
 
-    /// Leaves the namespace alone, and says why: in the log, and by an Event on each KafkaCluster.
+    /// Stops managing the namespace, and reports why in the log and in an Event on each KafkaCluster.
     async fn stand_back(&mut self, other: Other) {
         self.ours.send_replace(false);
-        // Events of one reason and action count as one, with the first one's note.
+        // Events with the same reason and action are merged into a series that keeps the first message.
         let (which, action) = match &other {
             Other::Named(name) => (name.as_str(), "StandBack"),
-            Other::Earlier => ("of version 0.1.0", "GiveWay"),
+            Other::Earlier => ("version 0.1.0", "GiveWay"),
         };
         let note = format!(
-            "The operator {} stands back: another operator, {which}, looks after the namespace {}. It takes over when that one is \
-             uninstalled. To keep both, give them watchNamespaces that do not overlap",
+            "The operator {} is on standby: another operator ({which}) manages the namespace {}. It takes \
+             over when the other operator is uninstalled. To run both, give them watchNamespaces that do \
+             not overlap",
             self.operator, self.namespace
         );
         if self.other.replace(other.clone()) != Some(other) {
@@ -330,7 +344,7 @@ impl Claimant {
     }
 }
 
-/// Keeps `gate` true while both are, until one of them ends.
+/// Keeps `gate` true while both inputs are true, until either channel closes.
 async fn open_while_both(
     gate: &watch::Sender<bool>,
     mut one: watch::Receiver<bool>,

@@ -1,5 +1,5 @@
-//! A connection held open to each broker: one that is reset and then refused means that the process is gone, long
-//! before its Lease says so.
+//! Keeps a connection open to each broker. If it is reset and a reconnect is refused, the process has exited.
+//! This is known long before the Lease expires.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -16,12 +16,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::brokers::{Connected, Process};
 use crate::identity::Identity;
 
-/// How long a connection may take.
+/// Connect timeout.
 const CONNECT: Duration = Duration::from_secs(1);
-/// Wait between attempts that tell nothing.
+/// Delay after an inconclusive connection attempt.
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// A process that is gone: broker id and broker epoch.
+/// The broker id and broker epoch of an exited process.
 pub type Gone = (i32, i64);
 
 /// One connection to each broker.
@@ -33,12 +33,13 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// None yet; those that are held are shown to `connected`, and a process that is gone is told to `tell`.
+    /// Creates an empty set. Open connections are recorded in `connected`, and exited processes are sent to
+    /// `tell`.
     pub fn new(identity: Identity, connected: Connected, tell: mpsc::Sender<Gone>) -> Self {
         Self { identity, connected, held: BTreeMap::new(), tell }
     }
 
-    /// Holds connections to these processes and to no others.
+    /// Keeps connections to exactly these processes.
     pub fn hold(&mut self, processes: &BTreeMap<i32, Process>) {
         self.held.retain(|broker, (held, task)| {
             let keep = processes.get(broker) == Some(held);
@@ -66,14 +67,14 @@ impl Drop for Connections {
     }
 }
 
-/// What an attempt to connect says.
+/// The result of a connection attempt.
 #[derive(Debug)]
 pub enum ProbeOutcome {
-    /// A process listens.
+    /// A process accepted the connection.
     Listens(TcpStream),
-    /// The machine answers, and no process listens.
+    /// The host responded, but no process is listening.
     Refused,
-    /// Nothing: the network, the machine, or an address that is none.
+    /// No conclusive response: the network or the host is down, or the address is invalid.
     Silence,
 }
 
@@ -86,8 +87,9 @@ pub async fn probe(address: SocketAddr) -> ProbeOutcome {
     }
 }
 
-/// Holds a connection until the process is gone. A broker may close an idle connection: only a refusal after it says
-/// that the process is gone. `proves`: to whom, and by what, both ends prove who they are: a broker ends other connections.
+/// Keeps a connection open until the process exits. A broker may close an idle connection, so only a refused
+/// reconnect proves an exit. `proves` has the keys for mutual authentication, without which a broker closes
+/// the connection.
 pub async fn keep_connected(
     process: Gone,
     address: SocketAddr,
@@ -108,7 +110,7 @@ pub async fn keep_connected(
                                 until_closed(stream).await;
                             }
                             Err(error) => {
-                                tracing::debug!(broker = process.0, %error, "no connection is held for now")
+                                tracing::debug!(broker = process.0, %error, "failed to authenticate the liveness connection to a broker")
                             }
                         }
                     }
@@ -119,7 +121,7 @@ pub async fn keep_connected(
                 }
             }
             ProbeOutcome::Refused if connected => {
-                // The receiver ends with the task that looks after the cluster.
+                // The receiver is dropped when the cluster's task ends.
                 let _ = tell.send(process).await;
                 return;
             }
@@ -128,17 +130,18 @@ pub async fn keep_connected(
     }
 }
 
-/// How soon a connection that has ended is made anew.
+/// Decides how soon to reconnect after a connection closes.
 ///
-/// A process that dies with thousands of files closes this connection first, and where it listens some milliseconds later: it
-/// takes another one until then, which ends with it. A broker that has all the connections that it may have ends each at once.
+/// A dying process with thousands of open files closes this connection some milliseconds before its listening
+/// socket, so it may accept one more short-lived connection. A broker at its connection limit closes every
+/// connection immediately.
 #[derive(Default)]
 pub struct Haste {
     was_brief: bool,
 }
 
 impl Haste {
-    /// The pause after a connection that was held for so long, if there is to be one.
+    /// Returns the delay before reconnecting, if any, after a connection that lasted `held`.
     pub fn pause_after(&mut self, held: Duration) -> Option<Duration> {
         let is_brief = held < PROBE_RETRY_DELAY;
         let was_brief = std::mem::replace(&mut self.was_brief, is_brief);
@@ -146,7 +149,7 @@ impl Haste {
     }
 }
 
-/// Nothing is ever sent, so nothing comes back: what can be read is the end.
+/// Waits until the peer closes the connection. No requests are sent, so no data is expected.
 async fn until_closed(mut stream: impl AsyncRead + Unpin) {
     let mut byte = [0];
     while matches!(stream.read(&mut byte).await, Ok(1..)) {}
@@ -166,7 +169,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (tell, mut gone) = mpsc::channel(1);
         let task = tokio::spawn(keep_connected((3, 7), address, None, tell));
-        // A connection that is closed while the process still listens is made anew.
+        // If the process still listens, a closed connection is reopened.
         drop(listener.accept().await.unwrap());
         let (stream, _) = listener.accept().await.unwrap();
         assert!(gone.try_recv().is_err());

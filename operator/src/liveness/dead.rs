@@ -1,6 +1,6 @@
-//! Leaders are told which brokers the operator believes dead, and take them out of their in-sync replicas (rule 7): by one
-//! annotation of that broker's Lease, whatever it led or followed. It is a hint: what leaders do is compare-and-swap. Like every
-//! write of the operator to a Lease it takes the label of a mere renewal off, so that brokers see it.
+//! Marks a dead broker with one annotation on its Lease, so that all leaders remove it from their ISRs (rule
+//! 7). The mark is only a hint, because leaders change the ISR by compare-and-swap. Like every write by the
+//! operator to a Lease, it removes the renewal label so that brokers see the change.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;
@@ -14,7 +14,8 @@ use crate::brokers::Unmarked;
 use crate::error::Error;
 
 impl Liveness {
-    /// Marks the Leases of all brokers that are believed dead. `false`: one is not marked, and has to be tried again.
+    /// Marks the Leases of all brokers that are considered dead. Returns false if a write failed and must be
+    /// retried.
     pub async fn mark_dead_brokers(&self) -> bool {
         let unmarked = self.handle.state().brokers.unmarked(self.clock.now());
         let all = unmarked.iter().map(|unmarked| self.mark_broker_dead(unmarked));
@@ -28,17 +29,18 @@ impl Liveness {
                 self.handle.state().brokers.take_lease_answer(cluster, &lease, self.clock.now());
                 true
             }
-            // It was renewed, or taken by another process: the watch shows that.
+            // The Lease was renewed or acquired by another process. The watch will deliver that.
             Err(error) if error.is_harmless() => true,
             Err(error) => {
                 let broker = unmarked.broker;
-                tracing::warn!(namespace, cluster, broker, %error, "leaders cannot be told that a broker is gone; trying again");
+                tracing::warn!(namespace, cluster, broker, %error, "failed to mark a broker as dead in its Lease; retrying");
                 false
             }
         }
     }
 
-    /// Only over the Lease by which the broker was judged: one that is renewed says that it lives.
+    /// Patches the Lease only if it is unchanged since the decision, because a renewal means that the broker
+    /// is alive.
     async fn annotate(&self, unmarked: &Unmarked) -> Result<Lease, Error> {
         self.context.may_write()?;
         let (namespace, cluster) = &self.handle.name;

@@ -1,8 +1,10 @@
-//! A broker whose renewal is overdue is asked whether it runs, before its Lease ends: an admission webhook that hangs holds up every
-//! write, and says nothing of brokers. Replicas that wait ask, too, for they are to take over with all that is known.
+//! Probes brokers with overdue renewals, and confirms expired Leases.
 //!
-//! An expired Lease is confirmed before an election rests on it: the watch may lag, or the API server may have been the one
-//! that was away.
+//! A broker is probed before its Lease expires, because a hanging admission webhook blocks all writes even
+//! though brokers are healthy. Standby replicas probe too, so that they can take over with full information.
+//!
+//! An expired Lease is confirmed before an election relies on it, because the watch may lag or the API server
+//! may have been down.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,18 +26,19 @@ use crate::clock::Clock;
 use crate::identity::Identity;
 use crate::state::Handle;
 
-/// How long the API server may take to show one Lease.
+/// Timeout for reading one Lease.
 const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a broker may take to say that it runs.
+/// Timeout for probing a broker.
 const ANSWER: Duration = Duration::from_millis(1500);
-/// Wait before the same broker is asked again.
+/// Delay before the same broker is probed again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// Longest wait before Leases are looked at again: a new one is overdue no sooner.
+/// Maximum interval between checks for overdue renewals. A new Lease cannot become overdue sooner.
 const LONGEST_WAIT: Duration = Duration::from_millis(1500);
-/// Kafka's request ApiVersions in version 0, without a client id.
+/// A Kafka ApiVersions v0 request without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-/// Asks one cluster's brokers until nothing is left of it. Apart from elections, which wait for their writes.
+/// Probes one cluster's overdue brokers until the cluster is gone. It runs separately from elections, which
+/// block on their writes.
 pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
     let (mut asked, mut questions) = (BTreeSet::new(), FuturesUnordered::new());
     let (handle, identity) = (&*handle, &identity);
@@ -63,7 +66,7 @@ pub async fn ask_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock:
     }
 }
 
-/// Asks one broker, and notes its answer.
+/// Probes one broker and records the result.
 async fn ask_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
     match timeout(ANSWER, hear_from(identity, process)).await.unwrap_or_else(|late| Err(late.into())) {
         Ok(()) => {
@@ -71,12 +74,13 @@ async fn ask_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: 
                 handle.wake_partitions.notify_one();
             }
         }
-        Err(error) => tracing::debug!(broker, %error, "a broker does not say that it runs"),
+        Err(error) => tracing::debug!(broker, %error, "liveness probe of a broker failed"),
     }
 }
 
-/// A connection alone says nothing: the kernel takes it for a process that is frozen. A handshake needs no key that the broker knows,
-/// and a new operator could not tell it one while writes hang.
+/// Checks that a process responds. Connecting is not enough, because the kernel accepts connections for a
+/// frozen process. A TLS handshake works even if the broker does not know this operator's key, which a new
+/// leader cannot publish while writes hang.
 async fn hear_from(identity: &Identity, process: &Process) -> io::Result<()> {
     let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
     let Some(endpoint) = process.internal else {
@@ -85,13 +89,13 @@ async fn hear_from(identity: &Identity, process: &Process) -> io::Result<()> {
     };
     match identity.key_behind(stream).await? == endpoint.key {
         true => Ok(()),
-        false => Err(io::Error::other("another process has its address")),
+        false => Err(io::Error::other("a different process responded at the broker's address")),
     }
 }
 
 impl Liveness {
-    /// Confirms Leases that have expired since. `false`: the API server does not answer now, and no election could be
-    /// written anyway.
+    /// Confirms newly expired Leases. Returns false if the API server does not respond, in which case no
+    /// election could be written anyway.
     pub async fn confirm_expired_leases(&mut self) -> bool {
         let now = self.clock.now();
         let (expired, is_suspicious) = {
@@ -110,8 +114,8 @@ impl Liveness {
         is_answered
     }
 
-    /// Reads one Lease past every cache. Where so many have expired together that the API server is the likelier culprit,
-    /// the broker itself is tried.
+    /// Reads one Lease, bypassing the cache. If so many Leases expired together that an API server problem is
+    /// more likely, also probes the broker.
     async fn confirm_expired_lease(&self, id: i32, process: Process, is_suspicious: bool) -> Option<Gone> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);

@@ -1,6 +1,9 @@
-//! The members of the cluster, as brokers and the operator know each other: [`Members`]. Brokers say themselves what they are known
-//! by. For those of earlier releases the operator does: what answers at the address that Kubernetes gave to a broker's pod is that
-//! broker, whatever stands in its Lease. All of that goes on beside elections, which wait for none of it.
+//! Maintains the membership object, which has the keys by which brokers and the operator authenticate each
+//! other; see [`Members`].
+//!
+//! Brokers register themselves. The operator registers brokers of earlier releases: it trusts the process at
+//! the address of the broker's pod, regardless of the Lease. This runs in the background, and elections never
+//! wait for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,15 +26,15 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// Wait after something has failed.
+/// Delay before the next attempt.
 const MEMBERS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Whether members are being written.
+/// Whether a membership update is in progress.
 #[derive(Clone, Default)]
 pub struct Keeping(Arc<AtomicBool>);
 
 impl Liveness {
-    /// Begins to put right by what brokers and the operator are known, unless that goes on already.
+    /// Starts updating the membership object in the background, unless an update is already running.
     pub fn keep_members(&self) {
         let (missing, cluster) = self.missing();
         let Some(cluster) = cluster.filter(|_| missing != Missing::default()) else { return };
@@ -45,7 +48,7 @@ impl Liveness {
                 && !error.is_harmless()
             {
                 let (namespace, name) = &handle.name;
-                tracing::warn!(namespace, name, %error, "brokers cannot be told who belongs to their cluster; trying again");
+                tracing::warn!(namespace, name, %error, "failed to update the cluster membership; retrying");
             }
             sleep(MEMBERS_WRITE_RETRY_DELAY).await;
             keeping.0.store(false, Ordering::Release);
@@ -80,7 +83,7 @@ async fn keep(
             namespace = handle.name.0,
             name = handle.name.1,
             broker,
-            "a broker is known by its pod"
+            "registering a broker by its pod address"
         );
         (annotation_of(Member::Broker(broker)), json!(registration.to_string()))
     });
@@ -91,7 +94,7 @@ async fn keep(
     object.write(&Patch::Merge(json!({ "metadata": { "annotations": annotations } })), false).await
 }
 
-/// What runs in a broker's pod; `None` where that does not say, or not yet.
+/// Connects to a broker's pod and returns its registration, or None if the process cannot be identified yet.
 async fn prove(context: &Context, unproven: &Unproven) -> Option<(i32, Registration)> {
     let Unproven { broker, epoch, address, port } = *unproven;
     let at = SocketAddr::new(address, port.unwrap_or(names::INTERNAL_PORT));
@@ -99,17 +102,17 @@ async fn prove(context: &Context, unproven: &Unproven) -> Option<(i32, Registrat
         ProbeOutcome::Listens(stream) => {
             let key = context.identity.key_behind(stream).await;
             let key =
-                key.inspect_err(|error| tracing::debug!(broker, %error, "a broker does not prove its key"));
+                key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
-        // Brokers of the first release have no such port.
+        // Brokers of the first release have no internal port.
         ProbeOutcome::Refused if port.is_none() => None,
         ProbeOutcome::Refused | ProbeOutcome::Silence => return None,
     };
     Some((broker, Registration { epoch, address: Some(address), endpoint }))
 }
 
-/// The object with this operator's key. What brokers have written there stays.
+/// Returns the apply patch with this operator's key. It leaves the brokers' entries unchanged.
 fn with_operator(cluster: &KafkaCluster, context: &Context) -> Value {
     let name = cluster.name_any();
     let labels =

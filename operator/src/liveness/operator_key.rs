@@ -1,5 +1,5 @@
-//! Each broker is told by its Lease by which key it knows the operator that works: an annotation, which the broker's renewals
-//! leave as it is. That goes on beside all else, for no election waits for it.
+//! Publishes the leader's public key in an annotation of each broker's Lease, which renewals preserve. This
+//! runs in the background, and elections never wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,17 +22,17 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::Handle;
 
-/// Leases that are written at once: elections write, too.
+/// Maximum number of concurrent Lease writes, to leave capacity for elections.
 const CONCURRENT_KEY_WRITES: usize = 8;
-/// Wait after a write that failed.
+/// Delay after a failed write.
 const KEY_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Whether Leases are being written.
+/// Whether the key is being written to Leases.
 #[derive(Clone, Default)]
 pub struct Telling(Arc<AtomicBool>);
 
 impl Liveness {
-    /// Begins to write this operator's key into the Leases that do not name it, unless that goes on already.
+    /// Starts writing this operator's key to the Leases that lack it, unless that is already in progress.
     pub fn tell_key(&self) {
         let key = self.context.identity.key();
         let is_told = self.handle.state().brokers.untold(key).is_empty();
@@ -53,7 +53,7 @@ impl Liveness {
                 sleep(KEY_WRITE_RETRY_DELAY).await;
             }
             telling.0.store(false, Ordering::Release);
-            // Others may have come meanwhile.
+            // More brokers may have started in the meantime.
             if !handle.state().brokers.untold(key).is_empty() {
                 handle.wake_partitions.notify_one();
             }
@@ -61,7 +61,7 @@ impl Liveness {
     }
 }
 
-/// `false`: it has to be tried again.
+/// Writes the key to one broker's Lease. Returns false if the write must be retried.
 async fn tell_broker(
     handle: &Handle,
     context: &Context,
@@ -76,10 +76,10 @@ async fn tell_broker(
             true
         }
         Err(error) => {
-            // Else it is gone, or another operator works: the watches show that.
+            // Otherwise the Lease is gone or leadership was lost, which the watches will report.
             if !error.is_harmless() {
                 let broker = untold.broker;
-                tracing::warn!(namespace, cluster, broker, %error, "a broker cannot be told the operator's key; trying again");
+                tracing::warn!(namespace, cluster, broker, %error, "failed to write the operator's key to a broker's Lease; retrying");
             }
             false
         }
@@ -95,7 +95,8 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    // A broker of an earlier release would keep the label of its forerunner, and stay unseen.
+    // Remove the renewal label. A broker of an earlier release would keep its predecessor's label and stay
+    // invisible.
     let patch = json!({ "metadata": {
         "labels": { names::RENEWAL: null },
         "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },

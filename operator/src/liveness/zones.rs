@@ -1,5 +1,6 @@
-//! Zones of the nodes that brokers run on. From Kubernetes 1.35 on a pod is told its own; before, the operator reads it
-//! from the node and writes it into the broker's Lease, from where all have it.
+//! Publishes the zones of the brokers' nodes. Since Kubernetes 1.35, a pod knows its own zone. On older
+//! versions, the operator reads the zone from the node and writes it to the broker's Lease, where all brokers
+//! see it.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
@@ -14,14 +15,14 @@ use crate::brokers::Unzoned;
 use crate::error::Error;
 
 impl Liveness {
-    /// Reads the zones of nodes that are new, and writes them into Leases that have others. What fails is tried again in
-    /// the next round.
+    /// Reads the zones of new nodes and updates Leases that have a different zone. Failures are retried in
+    /// the next reconcile.
     pub async fn write_zones(&self) {
         let unread = self.handle.state().brokers.unread_nodes();
         for node in unread {
             match self.read_zone(&node).await {
                 Ok(zone) => self.handle.state().brokers.apply_zone(node, zone),
-                Err(error) => tracing::debug!(node, %error, "a node's zone cannot be read; trying again"),
+                Err(error) => tracing::debug!(node, %error, "failed to read a node's zone; retrying"),
             }
         }
         if self.context.may_write().is_err() {
@@ -36,7 +37,7 @@ impl Liveness {
                 }
                 Err(error) if error.is_harmless() => {}
                 Err(error) => {
-                    tracing::warn!(broker, zone, %error, "a broker's zone cannot be written into its Lease; trying again");
+                    tracing::warn!(broker, zone, %error, "failed to write a broker's zone to its Lease; retrying");
                 }
             }
         }
@@ -46,13 +47,13 @@ impl Liveness {
         let api: Api<Node> = Api::all(self.context.client.clone());
         match within(api.get_metadata(node)).await {
             Ok(node) => Ok(node.labels().get(ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned()),
-            // It is gone already, and so is the pod.
+            // The node is already gone, and so is the pod.
             Err(Error::NotFound) => Ok(None),
             Err(Error::Refused(reason)) => {
                 tracing::warn!(
                     node,
                     reason,
-                    "replicas are not spread over zones: the operator may not read nodes"
+                    "no permission to read nodes; replicas will not be spread across zones"
                 );
                 Ok(None)
             }

@@ -1,4 +1,5 @@
-//! The records of a cluster's mirrors: one key in its Secret of credentials, which brokers watch anyway.
+//! Stores the records of a cluster's mirrors under one key of its credentials Secret, which brokers already
+//! watch.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -13,29 +14,30 @@ use crate::ownership::Owner;
 use crate::secrets::Secrets;
 use crate::state::Handle;
 
-/// The records as they were read or written last.
+/// The records as they were last read or written.
 #[derive(Default)]
 pub struct Records {
     current: MirrorRecords,
-    /// The resourceVersion of the Secret; none where there was none.
+    /// The resourceVersion of the Secret, or None if it does not exist.
     version: Option<String>,
-    /// The Secret lacks `current`, for somebody has deleted it.
+    /// Whether the Secret no longer has `current`, because it was deleted.
     is_lost: bool,
     is_read: bool,
 }
 
 impl Records {
-    /// What the next step begins from.
+    /// Returns the current records.
     pub fn current(&self) -> &MirrorRecords {
         &self.current
     }
 
-    /// Has the next refresh ask the API server: a write may have been done whose answer was lost.
+    /// Forces the next refresh to read from the API server, because a write may have succeeded without a
+    /// response.
     pub fn read_again(&mut self) {
         self.is_read = false;
     }
 
-    /// Reads them where the Secret has changed. A cluster without mirrors has it read once.
+    /// Reads the records if the Secret has changed. For a cluster without mirrors, it is only read once.
     pub async fn refresh(
         &mut self,
         context: &Context,
@@ -63,11 +65,11 @@ impl Records {
         (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
-    /// Puts these in the place of those that were read. Where they are the same and partitions are to change sides, it is
-    /// confirmed that they are still the newest (rule 15).
+    /// Replaces the records. If they are unchanged and `confirm` is set because partitions are about to
+    /// switch sides, verifies that they are still the latest version (rule 15).
     ///
     /// # Errors
-    /// [`Error::Conflict`] where the Secret has changed since.
+    /// [`Error::Conflict`] if the Secret has changed since it was read.
     pub async fn write(
         &mut self,
         context: &Context,
@@ -89,7 +91,8 @@ impl Records {
             let newest = secrets.get(&name).await?.and_then(|found| found.resource_version());
             return if newest.as_ref() == Some(version) { Ok(()) } else { Err(Error::Conflict) };
         }
-        // The key stays after the last mirror: brokers take a Secret without it for one that was made anew by mistake.
+        // Keep the key after the last mirror is gone. Brokers treat a Secret without it as accidentally
+        // re-created.
         let text = ByteString(serde_json::to_vec(records)?);
         let change = json!({ "metadata": { "resourceVersion": version }, "data": { MIRRORS_KEY: text } });
         *version = secrets.patch(&name, change).await?;

@@ -1,4 +1,5 @@
-//! The Secrets that KafkaMirrors name. They are not watched, for the operator watches only those that it has made.
+//! Reads the Secrets that KafkaMirrors refer to. They are polled, because the operator only watches its own
+//! Secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,23 +12,24 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::secrets::Secrets;
 
-/// How soon a Secret that has changed is noticed.
+/// Polling interval for the Secrets.
 const ROTATION_LOOK: Duration = Duration::from_secs(10);
-/// The same while somebody is likely to be putting one right.
+/// Polling interval while a Secret is invalid, because someone is probably fixing it.
 const REPAIR_LOOK: Duration = Duration::from_secs(1);
 
-/// What was read of them.
+/// The cached Secrets.
 #[derive(Default)]
 pub struct Sources {
     secrets: BTreeMap<String, SecretData>,
-    /// Which were asked for, and when.
+    /// The names of the Secrets that were last read.
     asked: BTreeSet<String>,
     read: Option<Instant>,
     has_errors: bool,
 }
 
 impl Sources {
-    /// The objects with what their Secrets say. Those that are known are read again only while all `is_calm`.
+    /// Returns the mirrors with their resolved client configs. Cached Secrets are only read again while
+    /// `is_calm`, that is, outside a cutover or failback.
     pub async fn resolve(
         &mut self,
         context: &Context,
@@ -51,9 +53,10 @@ impl Sources {
         let wanted = |object: &Arc<KafkaMirror>| {
             let source = &object.spec.source;
             let client = match source.secrets.iter().find(|name| !is_name_of_secret(name)) {
-                Some(name) => {
-                    Err(format!("\"{name}\" is no name of a Secret: name one of this namespace, alone"))
-                }
+                Some(name) => Err(format!(
+                    "\"{name}\" is not a valid Secret name: use the name of a Secret in this namespace, \
+                         without a prefix"
+                )),
                 None => client_properties(source, &self.secrets).and_then(refuse_files),
             };
             WantedMirror { object: Arc::clone(object), client }
@@ -64,7 +67,7 @@ impl Sources {
     }
 }
 
-/// The name becomes a part of a path in the API server: `../` would lead out of the namespace.
+/// Validates a name, which becomes part of an API path where `../` would escape the namespace.
 fn is_name_of_secret(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|letter| {

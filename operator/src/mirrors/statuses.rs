@@ -1,4 +1,4 @@
-//! What people see of KafkaMirrors: statuses and Events.
+//! Writes the statuses and Events of KafkaMirrors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::error::Error;
 use crate::hash::fnv1a;
 use crate::state::Handle;
 
-/// When each status was written last.
+/// The time of each mirror's last status write.
 #[derive(Default)]
 pub struct Statuses(BTreeMap<String, Instant>);
 
 impl Statuses {
-    /// Writes those that are due.
+    /// Writes the statuses that are due.
     pub async fn write(
         &mut self,
         context: &Context,
@@ -40,7 +40,7 @@ impl Statuses {
             };
             let written = write(context, object, status).await?;
             let mut state = handle.state();
-            // One that was deleted meanwhile stays so.
+            // Do not bring back a mirror that was deleted in the meantime.
             if state.mirrors.get(&name).is_some_and(|known| known.uid() == written.uid()) {
                 state.apply_mirror(written);
             }
@@ -61,7 +61,7 @@ async fn write(
     let api: Api<KafkaMirror> =
         Api::namespaced(context.client.clone(), &object.namespace().unwrap_or_default());
     let mut patch = status_patch(object.status.as_ref(), status)?;
-    // An object made anew under the name is another one.
+    // Include the UID, so that a re-created object is not patched.
     if let Some(fields) = patch.as_object_mut() {
         fields.insert("metadata".to_owned(), json!({ "uid": object.uid() }));
     }
@@ -71,7 +71,8 @@ async fn write(
         .map(crate::watch::trim)
 }
 
-/// Logs notes, and has Events written that no step waits for. Those of a mirror that is gone are about its cluster.
+/// Logs notes and publishes them as Events in the background. Events of a deleted mirror are attached to its
+/// cluster.
 pub fn tell(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
     for MirrorNote { mirror, warning, reason, message } in notes {
         let (namespace, name) = &handle.name;
@@ -84,7 +85,7 @@ pub fn tell(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
         };
         let (context, type_) =
             (context.clone(), if warning { EventType::Warning } else { EventType::Normal });
-        // Events of one reason and action are a series, which keeps the message of the first.
+        // Events with the same reason and action are merged into a series that keeps the first message.
         let action = format!("Mirror-{:016x}", fnv1a(message.as_bytes()));
         tokio::spawn(async move { context.tell(&about, type_, &reason, &action, message).await });
     }

@@ -1,4 +1,4 @@
-//! Which of the rights and quotas that a namespace gives to its users count. Pure.
+//! Restricts the ACLs and quotas that a namespace gives its users. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use milena_crds::namespaces::NamespaceRights;
 use milena_crds::user::{AclPatternType, AclPermission, AclResource, AclResourceType, AclRule};
 use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 
-/// Most rules that a message names.
+/// Maximum number of rules listed in a message.
 const MAX_NAMED: usize = 5;
-/// Most bytes of a delegate's rules. A rule for many topics becomes one for each, and a delegate that is too large to be written
-/// would keep the rights that it has.
+/// Maximum size of a delegate's rules. A rule that matches many topics expands to one rule per topic, and a
+/// delegate that is too large to write would keep its old ACLs.
 const MAX_BYTES: usize = 400_000;
 
-/// Cuts a user's rights down to what is the namespace's own, of whose `topics` these are Kafka's names. Answers with what is left
-/// out, and what to do.
+/// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.
+/// Returns a message that says what was dropped and how to allow it.
 pub fn narrow(
     spec: &mut KafkaUserSpec,
     cluster: &KafkaClusterSpec,
@@ -26,7 +26,7 @@ pub fn narrow(
     let (mut withheld, mut bytes) = (Vec::new(), 0);
     if let Some(authorization) = &mut spec.authorization {
         let mut rules = std::mem::take(&mut authorization.acls);
-        // What is cut off at the end denies nothing.
+        // Put deny rules first, so that truncation drops allow rules.
         rules.sort_by_key(|rule| rule.kind == AclPermission::Allow);
         for rule in rules {
             let own = own_part(&rule.resource, namespace, topics);
@@ -45,30 +45,32 @@ pub fn narrow(
     }
     let mut messages = Vec::new();
     if bytes > MAX_BYTES {
-        messages
-            .push("the last rules do not count, for with one for each topic they are too many".to_owned());
+        messages.push(
+            "the last ACL rules are ignored, because they expand to too many per-topic rules".to_owned(),
+        );
     }
     if !withheld.is_empty() {
         let more = if withheld.len() > MAX_NAMED { " and more" } else { "" };
         withheld.truncate(MAX_NAMED);
         messages.push(format!(
-            "rules for {}{more} do not count: rights are for the topics of this namespace's KafkaTopics, and for groups and \
-             transactional ids that are named {namespace} or begin with {namespace}. or {namespace}_",
+            "ACL rules for {}{more} are ignored: a namespace can only grant access to the topics of its own \
+             KafkaTopics, and to groups and transactional ids that are named {namespace} or start with \
+             {namespace}. or {namespace}_",
             withheld.join(", ")
         ));
     }
-    // A user's own quotas go before those for everybody.
+    // A user's own quotas would override the cluster-wide quotas.
     if cluster.quotas.is_some() && (spec.quotas.is_some() || !spec.quotas_by_client.is_empty()) {
         spec.quotas = None;
         spec.quotas_by_client.clear();
-        messages.push("the user's quotas do not count, for the KafkaCluster has spec.quotas".to_owned());
+        messages.push("the user's quotas are ignored, because the KafkaCluster sets spec.quotas".to_owned());
     }
-    let remedy = "more is given by a KafkaUser of the same userName in the cluster's namespace, or by \
-                  spec.namespaces.rights: Any of the KafkaCluster";
+    let remedy = "to allow more, create a KafkaUser with the same userName in the cluster's namespace, or set \
+         spec.namespaces.rights: Any on the KafkaCluster";
     (!messages.is_empty()).then(|| format!("{}; {remedy}", messages.join("; ")))
 }
 
-/// What belongs to the namespace of all that a rule is about.
+/// Returns the parts of an ACL resource pattern that belong to the namespace.
 fn own_part(resource: &AclResource, namespace: &str, topics: &BTreeSet<&str>) -> Vec<AclResource> {
     let name = resource.name.as_deref().unwrap_or_default();
     let beginning = match resource.pattern_type {
@@ -88,7 +90,8 @@ fn own_part(resource: &AclResource, namespace: &str, topics: &BTreeSet<&str>) ->
             from.take_while(|topic| covers(topic)).map(|topic| part(topic, AclPatternType::Literal)).collect()
         }
         AclResourceType::Group | AclResourceType::TransactionalId => {
-            // No namespace has these characters in its name, so none's beginning is another's. `shop-` would be `shop-eu`'s, too.
+            // Namespace names cannot contain these separators, so prefixes never overlap. `shop-` would also
+            // match `shop-eu`.
             let own = [format!("{namespace}."), format!("{namespace}_")];
             if own.iter().any(|own| name.starts_with(own)) {
                 return vec![resource.clone()];
@@ -100,7 +103,7 @@ fn own_part(resource: &AclResource, namespace: &str, topics: &BTreeSet<&str>) ->
     }
 }
 
-/// About as many bytes as a rule has in JSON.
+/// Estimates the size of a rule in JSON.
 fn size(rule: &AclRule) -> usize {
     100 + rule.resource.name.as_ref().map_or(0, String::len) + rule.host.len() + 18 * rule.operations.len()
 }

@@ -1,4 +1,4 @@
-//! Where and how a user connects: the keys of its Secret beside what it logs in with. Pure.
+//! Builds the connection settings that a user's Secret has in addition to the credentials. Does no I/O.
 
 use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
 use milena_crds::user::UserAuthenticationType;
@@ -6,10 +6,11 @@ use milena_crds::{KafkaCluster, KafkaUser};
 
 use super::plan::Refusal;
 
-/// Keys of a Secret with their texts.
+/// Secret keys and their values.
 pub type Settings = Vec<(&'static str, String)>;
 
-/// The settings for the listener that suits a user best; only its name where none takes its login.
+/// Returns the settings for the best listener for a user, or only the user name if no listener supports its
+/// authentication type.
 pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Refusal> {
     let mut settings = vec![("username", user.user_name())];
     let listener = match &cluster.spec.listeners {
@@ -21,7 +22,7 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
     };
     let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
     let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
-        let message = "the KafkaCluster does not say yet where clients connect: its conditions tell why";
+        let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
         return Err(Refusal::new("AddressUnknown", message.to_owned()));
     };
     let mechanism = match listener.and_then(login) {
@@ -47,7 +48,8 @@ fn login(listener: &Listener) -> Option<AuthenticationType> {
     listener.authentication.as_ref().map(|how| how.kind)
 }
 
-/// Of the listeners that take the user's login, one inside Kubernetes; else one that asks for no login.
+/// Chooses a listener that supports the user's authentication type, preferably an internal one. Falls back to
+/// a listener without authentication.
 fn choose<'a>(listeners: &'a [Listener], user: &KafkaUser) -> Option<&'a Listener> {
     use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount, Tls};
     let ways: &[AuthenticationType] = match user.spec.authentication.as_ref().map(|how| how.kind) {

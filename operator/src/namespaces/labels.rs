@@ -1,4 +1,4 @@
-//! The labels of namespaces, watched from the moment when a selector is first needed.
+//! Watches the labels of namespaces, starting when a selector first needs them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +17,10 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::watch::{Change, Watch, deliver};
 
-/// Wait before it is asked again whether the operator may read namespaces.
+/// Delay before retrying after reading namespaces was forbidden.
 const REFUSED_DELAY: Duration = Duration::from_secs(10);
 
-/// One watch for all clusters.
+/// One namespace watch that all clusters share.
 #[derive(Default)]
 pub struct LabelWatch {
     /// None until the first list is complete.
@@ -29,17 +29,17 @@ pub struct LabelWatch {
 }
 
 impl LabelWatch {
-    /// Tells of each change.
+    /// Returns a receiver that is notified of every change.
     pub fn subscribe(&self) -> Receiver<Option<Arc<Namespaces>>> {
         self.known.subscribe()
     }
 
-    /// The namespaces; none while they are `needed` and not known yet.
+    /// Returns the namespaces, or None if they are `needed` and not listed yet.
     pub fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
         self.known.borrow().clone().or_else(|| (!needed).then(Arc::default))
     }
 
-    /// Starts the watch, unless it runs.
+    /// Starts the watch unless it is already running.
     pub fn start(&self, context: &Context) {
         if !self.is_started.swap(true, Ordering::Relaxed) {
             tokio::spawn(watch(context.clone(), self.known.clone()));
@@ -53,7 +53,7 @@ async fn watch(context: Context, known: Sender<Option<Arc<Namespaces>>>) {
         let mut delay = super::RETRY_DELAY;
         if matches!(error, Error::Refused(_)) {
             if known.borrow().is_none() {
-                tracing::warn!(%error, "spec.namespaces of KafkaClusters is not followed");
+                tracing::warn!(%error, "no permission to list namespaces; spec.namespaces of KafkaClusters cannot be evaluated");
                 known.send_replace(Some(Arc::new(Namespaces { are_hidden: true, ..Namespaces::default() })));
             }
             delay = REFUSED_DELAY;

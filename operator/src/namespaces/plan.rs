@@ -1,4 +1,4 @@
-//! What plans for topics and for users are made of. Pure.
+//! Building blocks for the topic and user plans. Does no I/O.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,66 +16,66 @@ use crate::delegates::registry::Shelf;
 use crate::delegates::{Delegate, Kind, Record, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
-/// Type of the condition that every object has.
+/// Condition type that every object has.
 pub const READY: &str = "Ready";
-/// Type of the condition of an object that says more than is followed.
+/// Condition type for an object whose spec is only partly applied.
 pub const SPEC_APPLIED: &str = "SpecApplied";
-/// The reason where a name is another's.
+/// Condition reason for a name that is already in use.
 pub const NAME_TAKEN: &str = "NameTaken";
 
-/// Why an original gets nothing, or not all.
+/// Why an original is rejected, fully or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The reason, as a condition names it.
+    /// Condition reason.
     pub reason: &'static str,
-    /// The cause, and what to do.
+    /// The cause and how to fix it.
     pub message: String,
 }
 
 impl Refusal {
-    /// One of that reason.
+    /// Creates a rejection.
     pub fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
     }
 }
 
-/// What every decision of a round rests on.
+/// The inputs that all decisions of one reconcile share.
 pub struct Scene<'a> {
-    /// The cluster.
+    /// The cluster's namespace policy.
     pub policy: &'a Policy,
     /// The namespaces.
     pub namespaces: &'a Namespaces,
-    /// The time, for conditions.
+    /// The current time, for conditions.
     pub now: Time,
-    /// The KafkaTopics in the cluster's namespace that claim a topic's name.
+    /// Returns the KafkaTopics in the cluster's namespace that claim a topic name.
     pub claims: &'a (dyn Fn(&str) -> Vec<String> + Sync),
 }
 
 /// One write to the API server.
 #[derive(Debug)]
 pub enum Write {
-    /// Makes a delegate, and binds it to its original by this record.
+    /// Creates a delegate, and binds it to its original with this record.
     Create(Value, Box<Record>),
-    /// A merge patch of the delegate of that name.
+    /// Applies a merge patch to the named delegate.
     PatchDelegate(String, Value),
-    /// Deletes the delegate of that name, if it has that uid and resourceVersion.
+    /// Deletes the named delegate if it has this UID and resourceVersion.
     Delete(String, Option<String>, Option<String>),
-    /// Deletes a topic whose original seems deleted, if the API server confirms it.
+    /// Deletes a topic whose original seems to be deleted, if the API server confirms that.
     Dispose(Arc<Delegate<KafkaTopic>>),
-    /// A merge patch of the original.
+    /// Applies a merge patch to the original.
     PatchOriginal(Value),
-    /// Takes an annotation with that value off the original.
+    /// Removes an annotation with this value from the original.
     TakeOut(&'static str, String),
-    /// A merge patch of the original's status.
+    /// Applies a merge patch to the original's status.
     Status(Value),
-    /// Gives a user's Secret to its namespace.
+    /// Writes a user's Secret to its namespace.
     GiveSecret(Box<Order>),
 }
 
-/// Writes that are made in their order, until one fails.
+/// Writes that run in order until one fails.
 #[derive(Debug)]
 pub struct Job<K> {
-    /// The original that they are for, if there is one.
+    /// The original that the writes are for, if any.
     pub original: Option<Arc<K>>,
     /// The writes.
     pub writes: Vec<Write>,
@@ -84,8 +84,8 @@ pub struct Job<K> {
 /// An original with its delegate.
 pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
-/// Gives each original its delegate, and answers besides with those that have no original. Originals come in the order in which
-/// they get a name that is free: those that had it, then the oldest.
+/// Pairs each original with its delegate, and also returns the delegates without an original. Originals are
+/// sorted by their priority for a free name: previous holders first, then by age.
 pub fn pair<K: Kind>(shelf: &Shelf<K>, had_it: fn(&K) -> bool) -> (Vec<Pair<'_, K>>, Vec<&Arc<Delegate<K>>>) {
     let mut delegates: Vec<_> = shelf.delegates.values().collect();
     delegates.sort_by_key(|delegate| (!had_it(&delegate.object), delegate.object.creation_timestamp()));
@@ -106,17 +106,17 @@ pub fn pair<K: Kind>(shelf: &Shelf<K>, had_it: fn(&K) -> bool) -> (Vec<Pair<'_, 
 }
 
 impl Scene<'_> {
-    /// What the cluster says to a namespace.
+    /// Returns whether the cluster accepts a namespace.
     pub fn permit(&self, namespace: &str) -> Permit {
         self.policy.permit(namespace, self.namespaces)
     }
 
-    /// The name of a delegate that is made for an original.
+    /// Returns the name for an original's new delegate.
     pub fn delegate_name<K: Kind>(&self, original: &K) -> String {
         delegate_name(&self.policy.name.1, &name_of(original), &original.kafka_name())
     }
 
-    /// Makes the delegate of an original, with these annotations besides its own.
+    /// Returns the write that creates an original's delegate, with `more` as additional annotations.
     pub fn create<K: Kind>(
         &self,
         original: &K,
@@ -136,7 +136,7 @@ impl Scene<'_> {
         Write::Create(object, Box::new(record))
     }
 
-    /// A condition of an object. The time of its transition stays while its status does.
+    /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
     pub fn condition(
         &self,
         object: &impl Kind,
@@ -159,15 +159,15 @@ impl Scene<'_> {
     }
 }
 
-/// Has an object that bears the name of an original's delegate stand for it again: `milena topics restore` makes one without the
-/// annotation.
+/// Returns the write that turns an object with a delegate's name back into a delegate. `milena topics
+/// restore` creates such an object without the annotation.
 pub fn adopt(delegate: String, (namespace, name): &ObjectName) -> Write {
     let annotations = json!({ DELEGATE_OF: format!("{namespace}/{name}") });
     Write::PatchDelegate(delegate, json!({ "metadata": { "annotations": annotations } }))
 }
 
-/// Gives a delegate, as it was read, that record and these annotations, and changes its spec by that merge patch. None where
-/// nothing would change.
+/// Returns the write that updates a delegate's record, annotations and spec, provided that it is unchanged
+/// since it was read. `spec` is a merge patch. Returns None if nothing would change.
 pub fn change<K: Kind>(
     delegate: &Delegate<K>,
     record: &Record,
@@ -187,18 +187,18 @@ pub fn change<K: Kind>(
     Some(Write::PatchDelegate(delegate.object.name_any(), patch))
 }
 
-/// Deletes a delegate as it was read.
+/// Returns the write that deletes a delegate, provided that it is unchanged since it was read.
 pub fn delete<K: Kind>(delegate: &Delegate<K>) -> Write {
     let object = &delegate.object;
     Write::Delete(object.name_any(), object.uid(), object.resource_version())
 }
 
-/// Writes a status, if it differs from the one that is there.
+/// Returns a status write if the status differs.
 pub fn status<S: Serialize + PartialEq>(there: &Option<S>, wanted: S) -> Option<Write> {
     difference(there, &Some(wanted)).map(Write::Status)
 }
 
-/// The merge patch (RFC 7386) that makes one value of another; none where they are the same.
+/// Returns the merge patch (RFC 7386) from `old` to `new`, or None if they are equal.
 pub fn difference<T: Serialize + PartialEq>(old: &T, new: &T) -> Option<Value> {
     (old != new).then(|| merge_patch(&json!(old), json!(new)))
 }

@@ -1,4 +1,4 @@
-//! Whether a namespace may have topics and users of a cluster. Pure.
+//! Decides whether a namespace may have topics and users in a cluster. Does no I/O.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,40 +10,40 @@ use super::plan::Refusal;
 use crate::api::Scope;
 use crate::watch::ObjectName;
 
-/// A namespace.
+/// The metadata of a namespace.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Labelled {
-    /// Its uid.
+    /// UID of the namespace.
     pub uid: String,
-    /// Its labels.
+    /// Labels of the namespace.
     pub labels: BTreeMap<String, String>,
 }
 
 /// All namespaces.
 #[derive(Clone, Debug, Default)]
 pub struct Namespaces {
-    /// By name.
+    /// Namespaces by name.
     pub all: HashMap<String, Arc<Labelled>>,
-    /// The operator may not read them.
+    /// Whether the operator lacks permission to read namespaces.
     pub are_hidden: bool,
 }
 
-/// What a cluster says to a namespace.
+/// Whether a cluster accepts a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Permit {
-    /// It may.
+    /// The namespace is allowed.
     Allowed,
-    /// It may not: its users log in no more, and its topics stay as they are.
+    /// The namespace is not allowed. Its users lose access, and its topics stay unchanged.
     Denied(Refusal),
-    /// There is no such cluster.
+    /// The cluster does not exist.
     NoCluster(Refusal),
-    /// There is no such namespace, or not yet in the watch.
+    /// The namespace does not exist, or the watch has not delivered it yet.
     NoNamespace,
-    /// It cannot be told: everything stays as it is.
+    /// The result cannot be determined, so everything stays unchanged.
     Unknown(Refusal),
 }
 
-/// Which namespaces one cluster allows.
+/// The namespaces that one cluster allows.
 pub struct Policy {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
@@ -54,24 +54,24 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// That of a cluster, under an operator that looks after the namespaces of `scope`.
+    /// Creates a cluster's policy for an operator that watches `scope`.
     pub fn new(name: ObjectName, cluster: Option<Arc<KafkaCluster>>, scope: Scope) -> Self {
         let asked = cluster.as_ref().and_then(|cluster| cluster.spec.namespaces.as_ref());
         let selector = asked.map(|asked| Selector::try_from(asked.selector.clone()).map_err(|error| error.0));
         Self { name, cluster, selector, scope }
     }
 
-    /// Whether labels of namespaces count.
+    /// Returns whether the policy depends on namespace labels.
     pub fn has_selector(&self) -> bool {
         self.selector.is_some()
     }
 
-    /// The cluster as an original names it.
+    /// Returns the cluster as `NAMESPACE/NAME`.
     pub fn reference(&self) -> String {
         format!("{}/{}", self.name.0, self.name.1)
     }
 
-    /// What the cluster says to one of the namespaces.
+    /// Returns whether the cluster accepts a namespace.
     pub fn permit(&self, namespace: &str, namespaces: &Namespaces) -> Permit {
         let unwatched = |namespace: &str| {
             let is_watched = match &self.scope {
@@ -80,7 +80,8 @@ impl Policy {
             };
             (!is_watched).then(|| {
                 let message = format!(
-                    "the operator does not look after the namespace {namespace}: add it to watchNamespaces of its chart"
+                    "the operator does not watch the namespace {namespace}: add it to watchNamespaces in \
+                     the operator's chart"
                 );
                 Refusal::new("NamespaceNotWatched", message)
             })
@@ -93,7 +94,7 @@ impl Policy {
         }
         if self.cluster.is_none() {
             let message = format!(
-                "there is no KafkaCluster {}: create it, or name another as NAMESPACE/NAME in spec.cluster",
+                "there is no KafkaCluster {}: create it, or set spec.cluster to another NAMESPACE/NAME",
                 self.reference()
             );
             return Permit::NoCluster(Refusal::new("ClusterNotFound", message));
@@ -109,23 +110,23 @@ impl Policy {
             Permit::Denied(Refusal::new("NamespaceNotAllowed", message))
         };
         match (&self.selector, namespaces.all.get(namespace)) {
-            (None, _) => denied("give it a spec.namespaces.selector that takes this namespace".to_owned()),
+            (None, _) => denied("set a spec.namespaces.selector that matches this namespace".to_owned()),
             (Some(Err(error)), _) => {
                 let message = format!(
-                    "spec.namespaces.selector of the KafkaCluster {} cannot be read, correct it: {error}",
+                    "spec.namespaces.selector of the KafkaCluster {} is invalid: {error}",
                     self.reference()
                 );
                 Permit::Unknown(Refusal::new("InvalidSelector", message))
             }
             _ if namespaces.are_hidden => {
-                let message = "the operator may not read the labels of namespaces: install its roles anew, with the chart \
-                               of its version, or let it get, list and watch namespaces";
+                let message = "the operator has no permission to read namespace labels: reinstall its RBAC roles with \
+                     the matching chart version, or allow it to get, list and watch namespaces";
                 Permit::Unknown(Refusal::new("NoRightToNamespaces", message.to_owned()))
             }
             (Some(Ok(_)), None) => Permit::NoNamespace,
             (Some(Ok(selector)), Some(found)) if selector.matches(&found.labels) => Permit::Allowed,
             (Some(Ok(selector)), Some(_)) => {
-                denied(format!("its spec.namespaces.selector asks for the labels {selector}"))
+                denied(format!("its spec.namespaces.selector requires the labels {selector}"))
             }
         }
     }

@@ -1,6 +1,8 @@
-//! A user's Secret in the namespace of its original: what the delegate logs in with, and where.
+//! Maintains a user's Secret in the original's namespace, with the delegate's credentials and the connection
+//! settings.
 //!
-//! A password belongs to that namespace: one that is brought, or written into the Secret, goes to the delegate's Secret.
+//! That namespace owns the password. If the user provides a password or edits the Secret, it is copied to the
+//! delegate's Secret.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -31,43 +33,43 @@ use crate::secrets::{rbac, text};
 use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
-/// What these Secrets are for: their label.
+/// Component label of these Secrets.
 pub const COMPONENT: &str = "connection";
 const PASSWORD: &str = "password";
 const JAAS: &str = "sasl.jaas.config";
-/// Characters of a new password: 190 random bits.
+/// Length of a generated password, which gives 190 random bits.
 const PASSWORD_LENGTH: usize = 32;
-/// How soon it is looked again at what stood in the way.
+/// Delay before retrying a Secret that could not be written.
 const SOON: Duration = Duration::from_secs(15);
-/// The same for passwords that users have brought, whose Secrets are not watched.
+/// Polling interval for user-provided passwords, whose Secrets are not watched.
 const LATER: Duration = Duration::from_secs(300);
 
-/// A Secret that is to be given.
+/// A request to write a user's Secret.
 #[derive(Debug)]
 pub struct Order {
-    /// For which user.
+    /// The user.
     pub original: Arc<KafkaUser>,
-    /// The Secret of the delegate, if it has one.
+    /// The name of the delegate's Secret, if it has one.
     pub source: Option<String>,
-    /// Where and how the user connects.
+    /// The connection settings.
     pub settings: Settings,
-    /// A hash of all that the Secret follows from.
+    /// A hash of all inputs of the Secret.
     pub stamp: u64,
 }
 
-/// What came of an order.
+/// The result of writing a user's Secret.
 #[derive(Clone, Debug)]
 pub struct Given {
-    /// The order's stamp.
+    /// The hash of the inputs.
     pub stamp: u64,
-    /// Why there is no Secret, if there is none.
+    /// Success, or the reason why there is no Secret.
     pub outcome: Result<(), Refusal>,
 }
 
-/// What is remembered of an order, until the Secret changes or the time is up.
+/// A cached result, valid until the Secret changes or a refresh is due.
 #[derive(Default)]
 struct Entry {
-    /// None while the order is carried out, and where that has failed.
+    /// None while the write is in progress, and after it failed.
     given: Option<Given>,
     /// The Secret's resourceVersion.
     version: Option<String>,
@@ -76,7 +78,7 @@ struct Entry {
 
 type Entries = Arc<Mutex<HashMap<ObjectName, Entry>>>;
 
-/// The Secrets that the users of one cluster were given, with a watch in each of their namespaces.
+/// The Secrets written for one cluster's users, with a watch in each of their namespaces.
 pub struct Handouts {
     books: Arc<Books>,
     entries: Entries,
@@ -92,12 +94,12 @@ impl Drop for AbortOnDrop {
 }
 
 impl Handouts {
-    /// None so far.
+    /// Creates an empty set.
     pub fn new(books: Arc<Books>) -> Self {
         Self { books, entries: Entries::default(), watches: HashMap::new() }
     }
 
-    /// What came of the orders that still count.
+    /// Returns the cached results.
     pub fn given(&self) -> HashMap<ObjectName, Given> {
         lock(&self.entries)
             .iter()
@@ -105,12 +107,12 @@ impl Handouts {
             .collect()
     }
 
-    /// Whether one is to be looked at again.
+    /// Returns whether any Secret is due for a refresh.
     pub fn is_due(&self) -> bool {
         lock(&self.entries).values().any(Entry::is_due)
     }
 
-    /// Forgets what is due or no longer wanted, and watches the namespaces of the rest.
+    /// Drops results that are due or no longer wanted, and watches the namespaces of the rest.
     pub fn refresh<'a>(&mut self, context: &Context, wanted: impl Iterator<Item = &'a ObjectName>) {
         let wanted: HashSet<&ObjectName> = wanted.collect();
         let namespaces: HashSet<&String> = wanted.iter().map(|name| &name.0).collect();
@@ -127,10 +129,10 @@ impl Handouts {
         }
     }
 
-    /// Carries out an order.
+    /// Writes a user's Secret and caches the result.
     pub async fn give(&self, shell: &Shell<'_>, order: &Order) -> Result<(), Error> {
         let name = name_of(&*order.original);
-        // The watch takes this out where the Secret changes meanwhile, and the order is then carried out again.
+        // If the Secret changes in the meantime, the watch removes this entry and the write is repeated.
         lock(&self.entries).insert(name.clone(), Entry::default());
         let made = match make(shell, order).await {
             Err(Error::Refused(why)) => Err(Refusal::new("SecretNotMade", why)),
@@ -154,7 +156,7 @@ impl Entry {
     }
 }
 
-/// Forgets each order whose Secret is changed or deleted.
+/// Drops the cached result of each Secret that is changed or deleted.
 async fn watch(context: Context, namespace: String, books: Arc<Books>, entries: Entries) {
     let made = format!("{}={MANAGER},{}={COMPONENT}", names::MANAGED_BY, names::COMPONENT);
     let watch: Watch<PartialObjectMeta<Secret>> = Watch {
@@ -194,12 +196,12 @@ async fn watch(context: Context, namespace: String, books: Arc<Books>, entries: 
     .await;
 }
 
-/// Where a user's own password is.
+/// Returns the reference to a user-provided password.
 fn brought(user: &KafkaUser) -> Option<&SecretKey> {
     Some(&user.spec.authentication.as_ref()?.password.as_ref()?.value_from.secret_key_ref)
 }
 
-/// Makes the Secret, or brings it up to date. Answers with its resourceVersion.
+/// Creates or updates the Secret. Returns its resourceVersion.
 async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal>, Error> {
     let (user, client) = (&*order.original, &shell.context.client);
     let (namespace, name) = name_of(user);
@@ -217,7 +219,8 @@ async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal
     };
     if found.as_ref().is_some_and(|found| !is_ours(found)) {
         let why = format!(
-            "the Secret {name} exists and is not the operator's: delete it, or give the user another name"
+            "the Secret {name} exists and is not managed by the operator: delete it, or rename the \
+             KafkaUser"
         );
         return Err(Error::Refused(why));
     }
@@ -254,7 +257,7 @@ async fn make(shell: &Shell<'_>, order: &Order) -> Result<Result<String, Refusal
     Ok(Ok(version))
 }
 
-/// The right to Secrets lasts as long as the namespace: its users come and go.
+/// Grants the operator access to Secrets. The namespace owns the RoleBinding, because users come and go.
 async fn obtain_right(shell: &Shell<'_>, namespace: &str) -> Result<(), Error> {
     let Some(found) = shell.scene.namespaces.all.get(namespace) else { return Ok(()) };
     let reference = OwnerReference {
@@ -268,7 +271,8 @@ async fn obtain_right(shell: &Shell<'_>, namespace: &str) -> Result<(), Error> {
     rbac::obtain(shell.context, &owner).await
 }
 
-/// The password that a user is to have. `api` is of the original's namespace: no other's Secrets can be named.
+/// Returns the user's password. `api` is for the original's namespace, so Secrets of other namespaces cannot
+/// be referenced.
 async fn choose_password(
     context: &Context,
     api: &Api<Secret>,
@@ -276,25 +280,27 @@ async fn choose_password(
     found: Option<&Secret>,
     source: &Secret,
 ) -> Result<Result<String, Refusal>, Error> {
-    // Editors leave the end of a line.
+    // Editors append a newline.
     let read = |secret: &Secret, key: &str| {
         let text = text(secret, key)?;
         Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|password| !password.is_empty())
     };
     let (namespace, own) = name_of(user);
     if let Some(SecretKey { name, key }) = brought(user) {
-        // The name becomes part of a path.
+        // Validate the name, because it becomes part of an API path.
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
             && name.starts_with(|first: char| first.is_ascii_alphanumeric());
         let secret = if is_name { within(api.get_opt(name)).await? } else { None };
         return Ok(secret.and_then(|secret| read(&secret, key)).ok_or_else(|| {
-            let message =
-                format!("the namespace {namespace} has no Secret {name} with a text under {key}: make it");
+            let message = format!(
+                "the namespace {namespace} has no Secret {name} with a value for the key {key}: create \
+                     it"
+            );
             Refusal::new("PasswordNotFound", message)
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {
-        // To delete the Secret asks for a new password, unless it went with its KafkaUser.
+        // Deleting the Secret requests a new password, unless it was deleted with its KafkaUser.
         let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &namespace);
         let now = within(users.get_metadata(&own)).await?;
         if now.uid() != user.uid() || now.metadata.deletion_timestamp.is_some() {
@@ -306,7 +312,7 @@ async fn choose_password(
     known.map(Ok).ok_or(Error::Conflict)
 }
 
-/// Gives the Secret this content, and the user as its owner. Labels and annotations of others stay.
+/// Writes the Secret with this content and the user as its owner. Other labels and annotations are kept.
 async fn put(
     context: &Context,
     api: &Api<Secret>,

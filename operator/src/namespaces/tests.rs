@@ -1,4 +1,4 @@
-//! The decisions, without an API server.
+//! Tests of the plans, without an API server.
 
 mod topics;
 mod users;
@@ -24,7 +24,8 @@ fn yaml(text: &str) -> Value {
     serde_yaml::from_str(text).unwrap()
 }
 
-/// An object at `NAMESPACE/NAME`, whose uid is that, too; `rest` is its spec and more.
+/// Returns an object at `NAMESPACE/NAME`, which is also its UID. `rest` is YAML with its spec and other
+/// fields.
 fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
     let (mut object, (namespace, name)) = (yaml(rest), at.split_once('/').unwrap());
     for (field, value) in [("namespace", namespace), ("name", name), ("uid", at)] {
@@ -35,7 +36,7 @@ fn object<K: DeserializeOwned + Kind>(at: &str, rest: &str) -> K {
     serde_json::from_value(object).unwrap()
 }
 
-/// The delegate `kafka/NAMESPACE.NAME` of an original, bound to it unless `edit` says otherwise.
+/// Returns the delegate `kafka/NAMESPACE.NAME` of an original. It is bound unless `edit` changes that.
 fn delegate<K: Kind>(of: &str, rest: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<K>> {
     let mut object: K = object(&format!("kafka/{}", of.replace('/', ".")), rest);
     let (namespace, name) = of.split_once('/').unwrap();
@@ -61,7 +62,7 @@ fn shelf<K: Kind>(originals: Vec<K>, delegates: Vec<Arc<Delegate<K>>>) -> Shelf<
 
 const SELECTOR: &str = "namespaces: {selector: {matchLabels: {kafka: demo}}}";
 
-/// That of `kafka/demo` with these fields.
+/// Returns the policy of `kafka/demo` with these spec fields.
 fn policy(fields: &str, scope: Scope) -> Policy {
     let cluster = KafkaCluster::new(
         "demo",
@@ -70,7 +71,7 @@ fn policy(fields: &str, scope: Scope) -> Policy {
     Policy::new(("kafka".to_owned(), "demo".to_owned()), Some(Arc::new(cluster)), scope)
 }
 
-/// `shop` and `billing` have the label, `other` has not.
+/// Returns namespaces of which `shop` and `billing` match the selector and `other` does not.
 fn namespaces() -> Namespaces {
     let one = |(name, value): (&str, &str)| {
         let labels = [("kafka".to_owned(), value.to_owned())].into();
@@ -82,7 +83,7 @@ fn namespaces() -> Namespaces {
     }
 }
 
-/// Decides in a cluster with these fields, whose own KafkaTopic `own` has the topic `own`.
+/// Runs `decide` for a cluster with these spec fields. The cluster's namespace has a KafkaTopic `own`.
 fn in_scene<T>(fields: &str, decide: impl FnOnce(&Scene<'_>) -> T) -> T {
     let claims = |topic: &str| if topic == "own" { vec!["own".to_owned()] } else { Vec::new() };
     let (policy, namespaces) = (policy(fields, Scope::All), namespaces());
@@ -94,7 +95,7 @@ fn in_scene<T>(fields: &str, decide: impl FnOnce(&Scene<'_>) -> T) -> T {
     })
 }
 
-/// Each write in a word; a status by the reason of its first condition.
+/// Summarizes each write as one word. A status write is summarized by the reason of its first condition.
 fn words<K>(jobs: &[Job<K>]) -> Vec<&str> {
     jobs.iter().flat_map(|job| &job.writes).map(word).collect()
 }
@@ -112,7 +113,7 @@ fn word(write: &Write) -> &str {
     }
 }
 
-/// What the first write of a delegate says.
+/// Returns the body of the first write to a delegate.
 fn written<K>(jobs: &[Job<K>]) -> &Value {
     let mut writes = jobs.iter().flat_map(|job| &job.writes);
     let found = writes.find_map(|write| match write {
@@ -157,16 +158,19 @@ async fn only_originals_and_delegates_are_kept() {
     assert!(register.sort_out(Change::Applied(plain)).is_some());
     let original: KafkaTopic = object("shop/a", "spec: {cluster: kafka/demo}");
     assert!(register.sort_out(Change::Applied(original.clone())).is_none());
-    let [books] = &register.opened().await[..] else { panic!("one cluster has books") };
+    let [books] = &register.opened().await[..] else { panic!("expected exactly one cluster") };
 
     let of_version = |version: u32| {
         let rest = format!("{{metadata: {{resourceVersion: '{version}'}}, spec: {{cluster: demo}}}}");
         delegate::<KafkaTopic>("shop/a", &rest, |_| {}).object.clone()
     };
-    assert!(register.sort_out(Change::Applied(of_version(5))).is_some(), "the controller has delegates, too");
+    assert!(
+        register.sort_out(Change::Applied(of_version(5))).is_some(),
+        "the controller also sees delegates"
+    );
     register.sort_out(Change::Deleted(of_version(7)));
     books.put_answer(of_version(6));
     assert!(!register.close_if_empty(books));
     register.sort_out(Change::Deleted(original));
-    assert!(register.close_if_empty(books), "a late answer brings nothing back");
+    assert!(register.close_if_empty(books), "a late response does not restore a deleted delegate");
 }

@@ -1,4 +1,4 @@
-//! What is to be written for topics. Pure.
+//! Plans the writes for topics. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::delegates::registry::Shelf;
 use crate::delegates::{Delegate, Kind as _, Record, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
-/// Annotations that ask for something once: they move to the delegate.
+/// Annotations with one-time requests, which are moved to the delegate.
 const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN];
 
-/// What is to be written for the topics of one cluster. `use_of` tells what has become of a topic id there.
+/// Plans the writes for one cluster's topics. `use_of` returns the state of a topic id in the cluster.
 pub fn plan(
     scene: &Scene<'_>,
     shelf: &Shelf<KafkaTopic>,
@@ -44,7 +44,7 @@ pub fn plan(
                 Err(refusal) => refuse(scene, original, refusal).into_iter().collect(),
             },
             (Permit::Denied(refusal), _) => {
-                // From now on nothing that happens in the namespace deletes the topic.
+                // Unbind the delegate, so that nothing in the namespace can delete the topic from now on.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
                 unbind.into_iter().chain(refuse(scene, original, refusal)).collect()
             }
@@ -58,7 +58,7 @@ pub fn plan(
     jobs
 }
 
-/// Kafka's names of the topics of each namespace.
+/// Returns the Kafka names of each namespace's topics.
 pub fn by_namespace<'a>(
     scene: &Scene<'_>,
     shelf: &'a Shelf<KafkaTopic>,
@@ -66,7 +66,7 @@ pub fn by_namespace<'a>(
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for delegate in shelf.delegates.values().filter(|delegate| !is_outclaimed(&delegate.object)) {
         let topic = &delegate.object;
-        // One that was made again has no status for a while, and its clients go on.
+        // A re-created delegate has no status for a while, but its clients must keep their access.
         if has_partitions(topic) || (scene.claims)(topic.topic_name()) == [topic.name_any()] {
             all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
         }
@@ -78,7 +78,7 @@ fn has_partitions(topic: &KafkaTopic) -> bool {
     topic.status.as_ref().is_some_and(|status| status.partitions > 0)
 }
 
-/// Whether the controller has given the name to another KafkaTopic.
+/// Returns whether the controller gave the topic name to another KafkaTopic.
 fn is_outclaimed(topic: &KafkaTopic) -> bool {
     topic.conditions().iter().any(|condition| condition.reason == NAME_TAKEN)
 }
@@ -91,13 +91,14 @@ fn named_id(topic: &KafkaTopic) -> Option<Uuid> {
     topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
 }
 
-/// What becomes of a delegate whose original is not there any more.
+/// Returns the write for a delegate whose original is missing.
 fn part(scene: &Scene<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
     let is_open = matches!(scene.permit(&delegate.of.0), Permit::Unknown(_));
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
 
-/// The same, by what the API server says past every cache: `found` is what has the original's name now.
+/// Decides again for such a delegate, based on uncached reads. `found` is the object that now has the
+/// original's name.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -109,13 +110,14 @@ pub fn dispose(
     match permit {
         Permit::Unknown(_) => None,
         Permit::Denied(_) => keep(),
-        // It asks for another name or cluster now, or is back from a backup: nobody wished to delete records.
+        // The original now refers to another topic or cluster, or was restored from a backup. Nobody asked to
+        // delete the data.
         _ if (is_there || is_restored) && may_have_records(&delegate.object) => keep(),
         _ => Some(plan::delete(delegate)),
     }
 }
 
-/// Makes the delegate of an original, if its name is free.
+/// Creates the delegate of an original if its topic name is free.
 fn claim(
     scene: &Scene<'_>,
     original: &KafkaTopic,
@@ -125,12 +127,13 @@ fn claim(
     let (name, topic) = (name_of(original), original.topic_name());
     if topic.starts_with("__") {
         let message =
-            format!("names that begin with __, as {topic} does, are the cluster's own: take another");
+            format!("the topic name {topic} is reserved, because it starts with __: choose a different name");
         return Err(Refusal::new("NameReserved", message));
     }
     if let Some((namespace, holder)) = holders.get(topic) {
-        let message =
-            format!("the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: take another name");
+        let message = format!(
+            "the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: choose a different name"
+        );
         return Err(Refusal::new(NAME_TAKEN, message));
     }
     let (claims, own) = ((scene.claims)(topic), scene.delegate_name(original));
@@ -140,8 +143,8 @@ fn claim(
     }
     if let Some(holder) = claims.first() {
         let message = format!(
-            "the topic {topic} belongs to the KafkaTopic {}/{holder}: take another name, or have that object handed over by \
-             the annotation {DELEGATE_OF}={}/{}",
+            "the topic {topic} belongs to the KafkaTopic {}/{holder}: choose a different name, or transfer \
+             the topic by annotating that KafkaTopic with {DELEGATE_OF}={}/{}",
             scene.policy.name.0, name.0, name.1
         );
         return Err(Refusal::new(NAME_TAKEN, message));
@@ -159,15 +162,16 @@ fn claim(
     Ok(Some(scene.create(original, &spec, record, annotations)))
 }
 
-/// With which records a new delegate begins.
+/// The existing data that a new delegate takes over.
 enum Records {
     None,
     Of(Uuid),
-    /// The deletion of the topic is about to be recorded.
+    /// The topic's deletion is about to be recorded.
     Undecided,
 }
 
-/// An id is passed on only where it was this original's: everybody who may write the object can name any id in its annotation.
+/// Returns the data to take over. A topic id is only passed on if it belonged to this original, because
+/// anyone who can write the object can put any id in its annotation.
 fn earlier_records(
     scene: &Scene<'_>,
     original: &KafkaTopic,
@@ -176,7 +180,7 @@ fn earlier_records(
     let here = Some(scene.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
-        // It had a delegate: that was deleted, or lost with the cluster's namespace.
+        // The original had a delegate, which was deleted or lost with the cluster's namespace.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { Records::Of(id) } else { Records::None });
     }
@@ -191,8 +195,9 @@ fn earlier_records(
         TopicIdUse::Going => Ok(Records::Undecided),
         TopicIdUse::Missing => {
             let message = format!(
-                "it is not known whose the records of topic id {id} are: take the annotation {} out for an empty topic, or \
-                 have a KafkaTopic made in the namespace {} with that annotation and {DELEGATE_OF}={}/{}",
+                "cannot verify who owns the data of topic id {id}: remove the annotation {} to get an empty \
+                 topic, or create a KafkaTopic in the namespace {} with that annotation and \
+                 {DELEGATE_OF}={}/{}",
                 names::TOPIC_ID,
                 scene.policy.name.0,
                 name.0,
@@ -208,12 +213,12 @@ fn for_delegate(scene: &Scene<'_>, original: &KafkaTopic, spec: KafkaTopicSpec) 
     KafkaTopicSpec { cluster: scene.policy.name.1.clone(), topic_name: Some(original.kafka_name()), ..spec }
 }
 
-/// Keeps an original and its delegate the same.
+/// Keeps an original and its delegate in sync.
 fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<KafkaTopic>>) -> Vec<Write> {
     let (topic, uid) = (&delegate.object, original.uid().unwrap_or_default());
     let is_same = delegate.record.uid == uid;
     if !is_same && delegate.is_bound() && named_id(original) != topic.topic_id() {
-        // Deleted and made anew, it is another topic.
+        // The original was deleted and re-created, so it is a different topic.
         return vec![Write::Dispose(Arc::clone(delegate))];
     }
     if is_outclaimed(topic) && !may_have_records(topic) {
@@ -247,8 +252,8 @@ fn follow(scene: &Scene<'_>, original: &KafkaTopic, delegate: &Arc<Delegate<Kafk
     writes
 }
 
-/// The original's spec with what Kafka's clients have changed in the delegate since both `agreed`. Where both have changed one
-/// field, the original counts.
+/// Merges the changes that Kafka clients made to the delegate since `agreed` into the original's spec. If
+/// both changed a field, the original wins.
 fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTopicSpec) -> KafkaTopicSpec {
     fn newer<T: PartialEq>(agreed: T, original: T, delegate: T) -> T {
         if original == agreed { delegate } else { original }
@@ -265,7 +270,8 @@ fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTop
     }
 }
 
-/// The requests in an object's annotations, without those that its status or the delegate's calls carried out.
+/// Returns the requests in an object's annotations, except those that its status or the delegate's lists as
+/// handled.
 fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
     let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
     let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
@@ -275,8 +281,8 @@ fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'s
     REQUESTS.into_iter().filter_map(|name| Some((name, open.remove(name)?))).collect()
 }
 
-/// Requests that leave the original, and those of them that the delegate does not have yet. One waits while the delegate has
-/// another of its kind.
+/// Returns the writes that remove requests from the original, and the requests to add to the delegate. A
+/// request waits while the delegate has a different request of the same kind.
 fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,
@@ -294,10 +300,10 @@ fn movable_requests(
     (moved, new)
 }
 
-/// Shows the delegate's status on the original, once it speaks of what the delegate says now.
+/// Copies the delegate's status to the original, once it reflects the delegate's current generation.
 fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
-    // A delegate that was made anew does not know what was carried out before it.
+    // A re-created delegate does not know which requests were handled earlier.
     let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
     for (annotation, requests) in std::mem::replace(&mut there.carried_out, before) {
         remember(&mut there.carried_out, &annotation, &requests.join(","));
@@ -325,7 +331,8 @@ fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Op
     plan::status(&original.status, status)
 }
 
-/// Says why the original is not followed. What the status knows of its topic stays, for the original stays with that.
+/// Reports why the original is rejected. The status keeps its topic details, because the original stays tied
+/// to that topic.
 fn refuse(scene: &Scene<'_>, original: &KafkaTopic, refusal: Refusal) -> Option<Write> {
     let has_lost_it = refusal.reason == NAME_TAKEN;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);

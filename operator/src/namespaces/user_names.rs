@@ -1,6 +1,7 @@
-//! Which names of users a namespace can have. Pure.
+//! Decides which user names a namespace may use. Does no I/O.
 //!
-//! Brokers add up the rights of all KafkaUsers of one name, so a name is refused before its delegate is made.
+//! Brokers combine the ACLs of all KafkaUsers with the same name, so a name must be rejected before its
+//! delegate is created.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,38 +15,40 @@ use super::plan::{NAME_TAKEN, Refusal};
 use crate::delegates::{Delegate, original_of};
 use crate::watch::{ObjectName, name_of};
 
-/// The name without what tells a certificate's user from a password's: the certificate for `alice` says `CN=alice`.
+/// Normalizes a name so that certificate and password users compare equal. The certificate of `alice` has the
+/// subject `CN=alice`.
 pub fn fold(name: &str) -> String {
     name.strip_prefix("CN=").unwrap_or(name).trim().to_lowercase()
 }
 
-/// Whether the operator makes the user a certificate.
+/// Returns whether the operator issues a certificate for the user.
 pub fn gets_certificate(user: &KafkaUser) -> bool {
     user.spec.authentication.as_ref().is_some_and(|how| how.kind == UserAuthenticationType::Tls)
 }
 
-/// What has a name.
+/// The holder of a user name.
 #[derive(Clone)]
 enum Holder<'a> {
-    /// A KafkaUser of the cluster's own.
+    /// A KafkaUser in the cluster's namespace that is not a delegate.
     Own(&'a KafkaUser),
-    /// A delegate, and whether its original is there.
+    /// A delegate, and whether its original exists.
     Delegate(&'a Delegate<KafkaUser>, bool),
-    /// An original whose delegate is about to be made.
+    /// An original whose delegate is about to be created.
     New(ObjectName),
 }
 
-/// The names of one cluster's users.
+/// The user names in one cluster.
 pub struct Names<'a> {
     super_users: HashSet<String>,
     passwords: &'a HashSet<String>,
-    /// How listeners make users of the subjects of certificates.
+    /// The listeners' rules for mapping certificate subjects to principals.
     mappings: Vec<MappingRules>,
     holders: HashMap<String, Vec<Holder<'a>>>,
 }
 
 impl<'a> Names<'a> {
-    /// Those of `all` KafkaUsers in the cluster's namespace but delegates, and of users with `passwords` from Kafka's tools.
+    /// Collects the names of `all` KafkaUsers in the cluster's namespace except delegates, and of the users
+    /// with `passwords` set by Kafka's tools.
     pub fn new(
         cluster: &KafkaClusterSpec,
         all: &'a [Arc<KafkaUser>],
@@ -66,7 +69,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    /// Counts a delegate in.
+    /// Adds a delegate's names.
     pub fn add_delegate(&mut self, delegate: &'a Delegate<KafkaUser>, has_original: bool) {
         self.add(
             &delegate.object,
@@ -75,7 +78,7 @@ impl<'a> Names<'a> {
         );
     }
 
-    /// Counts an original in that gets a delegate now.
+    /// Adds the names of an original whose delegate is being created.
     pub fn add_original(&mut self, original: &KafkaUser) {
         self.add(original, gets_certificate(original), &Holder::New(name_of(original)));
     }
@@ -86,7 +89,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// Every name by which brokers may know a user.
+    /// Returns every principal name that a user can have on the brokers.
     fn aliases(&self, user: &KafkaUser, has_certificate: bool) -> Vec<String> {
         let name = user.user_name();
         let subject = format!("CN={}", name.strip_prefix("CN=").unwrap_or(&name));
@@ -95,13 +98,13 @@ impl<'a> Names<'a> {
         mapped.chain([name]).map(|name| fold(&name)).collect()
     }
 
-    /// Whether a KafkaUser of the cluster's own has the name of a delegate, too.
+    /// Returns whether an ordinary KafkaUser in the cluster's namespace has the same user name as a delegate.
     pub fn is_shared(&self, delegate: &KafkaUser) -> bool {
         let holders = self.holders.get(&fold(&delegate.user_name()));
         holders.into_iter().flatten().any(|holder| matches!(holder, Holder::Own(_)))
     }
 
-    /// Why the user of a namespace cannot have its name. `delegate` is the one that it has already.
+    /// Returns why a namespace's user cannot have its name. `delegate` is its existing delegate, if any.
     pub fn refuse(
         &self,
         namespace: &str,
@@ -114,18 +117,20 @@ impl<'a> Names<'a> {
         let no = |reason, why: String| Some(Refusal::new(reason, format!("the user {name} {why}")));
         for alias in self.aliases(user, gets_certificate(user)) {
             if self.super_users.contains(&alias) || matches!(alias.as_str(), "*" | "anonymous") {
-                return no("NameReserved", "is the cluster's own: take another name".to_owned());
+                return no("NameReserved", "is reserved by the cluster: choose a different name".to_owned());
             }
             if alias.starts_with("system:") && !is_own_account {
                 let why = format!(
-                    "is Kubernetes' own: a namespace can name {accounts}NAME, without spec.authentication"
+                    "is reserved by Kubernetes: a namespace can only use {accounts}NAME, without \
+                     spec.authentication"
                 );
                 return no("NameReserved", why);
             }
             if delegate.is_none() && self.passwords.contains(&alias) {
                 return no(
                     NAME_TAKEN,
-                    "has a password that was set with Kafka's tools: take another name".to_owned(),
+                    "already has a password that was set with Kafka's tools: choose a different name"
+                        .to_owned(),
                 );
             }
             let mut holders = self.holders.get(&alias).into_iter().flatten();
@@ -133,7 +138,7 @@ impl<'a> Names<'a> {
             {
                 return no(
                     NAME_TAKEN,
-                    format!("belongs to the KafkaUser {space}/{holder}: take another name"),
+                    format!("belongs to the KafkaUser {space}/{holder}: choose a different name"),
                 );
             }
         }
@@ -142,12 +147,12 @@ impl<'a> Names<'a> {
 }
 
 impl Holder<'_> {
-    /// The holder's name, if it keeps a user of that namespace, with that delegate, from the name.
+    /// Returns the holder's name if it has priority over a user in `namespace` with this delegate.
     fn goes_before(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
-            // A later one without a login gives further rights. One with a login is another user, whose rights the namespace
-            // must not get.
+            // A later KafkaUser without authentication only adds ACLs. With authentication it is a different
+            // user, whose ACLs the namespace must not get.
             Self::Own(own) => {
                 (delegate.is_none() || own.spec.authentication.is_some()).then(|| name_of(*own))
             }

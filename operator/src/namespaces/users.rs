@@ -1,4 +1,4 @@
-//! What is to be written for users. Pure.
+//! Plans the writes for users. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::delegates::{Delegate, Kind as _, Record, original_of};
 use crate::hash::fnv1a;
 use crate::watch::{ObjectName, name_of};
 
-/// What is known beside originals and delegates of users.
+/// The inputs of the plan other than the users' originals and delegates.
 pub struct Known<'a> {
-    /// Those of topics.
+    /// The originals and delegates of topics.
     pub topics: &'a Shelf<KafkaTopic>,
     /// Every KafkaUser in the cluster's namespace.
     pub all: &'a [Arc<KafkaUser>],
@@ -26,11 +26,11 @@ pub struct Known<'a> {
     pub passwords: &'a HashSet<String>,
     /// Versions of the Secrets in the cluster's namespace, by name.
     pub secrets: &'a BTreeMap<String, String>,
-    /// What came of giving each original its Secret.
+    /// The result of writing each original's Secret.
     pub given: &'a HashMap<ObjectName, Given>,
 }
 
-/// What is to be written for the users of one cluster.
+/// Plans the writes for one cluster's users.
 pub fn plan(scene: &Scene<'_>, shelf: &Shelf<KafkaUser>, known: &Known<'_>) -> Vec<Job<KafkaUser>> {
     let (pairs, single) =
         plan::pair(shelf, |user| user.status.as_ref().is_some_and(|it| it.cluster.is_some()));
@@ -64,7 +64,7 @@ pub fn plan(scene: &Scene<'_>, shelf: &Shelf<KafkaUser>, known: &Known<'_>) -> V
     jobs
 }
 
-/// Plans for a cluster that is there.
+/// Plans for a cluster that exists.
 struct Planner<'a> {
     scene: &'a Scene<'a>,
     known: &'a Known<'a>,
@@ -74,13 +74,14 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// What becomes of a delegate without an original.
+    /// Returns the write for a delegate whose original is missing.
     fn part(&self, delegate: &Delegate<KafkaUser>) -> Option<Write> {
         let namespace = &delegate.of.0;
         if delegate.is_bound() {
             return end(delegate, self.names.is_shared(&delegate.object));
         }
-        // It is back from a backup, or with its definition, and the original may follow: applications go on meanwhile.
+        // The delegate was restored from a backup or after a CRD deletion, and its original may follow.
+        // Applications keep their access in the meantime.
         match self.scene.permit(namespace) {
             Permit::Allowed if self.names.refuse(namespace, &delegate.object, Some(delegate)).is_none() => {
                 let (spec, _) = self.allowed_spec(namespace, &delegate.object);
@@ -96,12 +97,12 @@ impl Planner<'_> {
         }
     }
 
-    /// What a delegate says for a user of a namespace, and what is left out of it.
+    /// Returns the delegate's spec for a namespace's user, and a message about anything that was dropped.
     fn allowed_spec(&self, namespace: &str, user: &KafkaUser) -> (KafkaUserSpec, Option<String>) {
         let mut spec = user.spec.clone();
         spec.cluster.clone_from(&self.scene.policy.name.1);
         spec.user_name = Some(user.user_name());
-        // The delegate would look for that Secret in the cluster's namespace.
+        // The delegate would look up that Secret in the cluster's namespace.
         spec.authentication.iter_mut().for_each(|how| how.password = None);
         let none = BTreeSet::new();
         let topics = self.topics.get(namespace).unwrap_or(&none);
@@ -109,10 +110,10 @@ impl Planner<'_> {
         (spec, withheld)
     }
 
-    /// Has the delegate say what an original of a namespace that is allowed says.
+    /// Syncs the delegate with an original in an allowed namespace.
     fn follow(&mut self, original: &Arc<KafkaUser>, delegate: Option<&Delegate<KafkaUser>>) -> Vec<Write> {
         let (scene, name) = (self.scene, name_of(&**original));
-        // A user that is paused loses what it may no longer have, like any other.
+        // A paused user still loses the ACLs that it may no longer have.
         let source: &KafkaUser = match (original.is_left_alone(), delegate) {
             (false, _) => original,
             (true, Some(delegate)) => &delegate.object,
@@ -146,7 +147,7 @@ impl Planner<'_> {
         self.hand_out(original, &delegate.object, withheld).into_iter().collect()
     }
 
-    /// Gives the namespace its Secret once the delegate is ready, and then says so.
+    /// Writes the Secret to the original's namespace once the delegate is ready, and then updates the status.
     fn hand_out(
         &self,
         original: &Arc<KafkaUser>,
@@ -184,13 +185,13 @@ impl Planner<'_> {
     }
 }
 
-/// Ends the user of an original that was deleted. The name stays with the namespace where a certificate of it is still around, and
-/// where the cluster has given it further rights.
+/// Removes the user of a deleted original. The name stays reserved for the namespace if a certificate was
+/// issued for it, or if the cluster's namespace grants it additional ACLs.
 fn end(delegate: &Delegate<KafkaUser>, is_shared: bool) -> Option<Write> {
     if delegate.record.has_certificate || is_shared { strip(delegate) } else { Some(plan::delete(delegate)) }
 }
 
-/// Leaves of a delegate nothing but the name: no password, no rights.
+/// Removes everything but the name from a delegate, including its password and ACLs.
 fn strip(delegate: &Delegate<KafkaUser>) -> Option<Write> {
     let there = &delegate.object.spec;
     let spec = KafkaUserSpec {
@@ -214,7 +215,7 @@ fn shut_out(
     delegate.and_then(strip).into_iter().chain(status).collect()
 }
 
-/// Writes the status of an original.
+/// Returns the write for an original's status.
 fn show(
     scene: &Scene<'_>,
     original: &KafkaUser,
@@ -225,7 +226,10 @@ fn show(
     let secret = outcome.is_ok().then(|| original.name_any());
     let ready = match outcome {
         Ok(()) => {
-            let message = format!("the Secret {} has what the user connects with", original.name_any());
+            let message = format!(
+                "the Secret {} contains the user's credentials and connection settings",
+                original.name_any()
+            );
             scene.condition(original, READY, true, READY, message)
         }
         Err(refusal) => scene.condition(original, READY, false, refusal.reason, refusal.message),

@@ -1,4 +1,4 @@
-//! Carries out plans against the API server.
+//! Executes plans against the API server.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,54 +24,55 @@ use crate::delegates::{Delegate, Kind, Record, original_of};
 use crate::error::Error;
 use crate::watch::name_of;
 
-/// Objects that are written side by side.
+/// Maximum number of concurrent jobs.
 const CONCURRENT_JOBS: usize = 16;
-/// Wait before a write is tried again that the API server has refused, as admission policies and quotas do.
+/// Delay before retrying a write that was rejected, for example by an admission policy or a quota.
 const REFUSED_DELAY: Duration = Duration::from_secs(15);
 
-/// How a plan went, from the best to the worst.
+/// The result of a plan, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// All is written, or refused.
+    /// Every write succeeded or was rejected.
     Done,
-    /// Something is to be tried again.
+    /// A write must be retried.
     Failed,
-    /// A delegate still says what it should no longer.
+    /// A delegate could not be updated, so it may still grant too much.
     DelegateBehind,
 }
 
-/// What writes need.
+/// The context for writes.
 pub struct Shell<'a> {
-    /// The API server.
+    /// The operator's context.
     pub context: &'a Context,
-    /// Where answers go.
+    /// The cache that receives the responses.
     pub books: &'a Books,
-    /// What the plan was made on.
+    /// The inputs of the plan.
     pub scene: &'a Scene<'a>,
 }
 
-/// An original as it is now: its uid and generation.
+/// The UID and generation of an original.
 type Version = (Option<String>, Option<i64>);
 
-/// Carries out the plans of one cluster.
+/// Executes the plans of one cluster.
 #[derive(Default)]
 pub struct Writer {
-    /// Until when nothing is made for originals whose writes were refused. None: a delegate without an original.
+    /// When to retry each original whose writes were rejected. The key None stands for delegates without an
+    /// original.
     refused: HashMap<Option<Version>, Instant>,
 }
 
 impl Writer {
-    /// Whether something that was refused is to be tried again.
+    /// Returns whether a rejected write is due for a retry.
     pub fn is_due(&self) -> bool {
         self.refused.values().any(|until| *until <= Instant::now())
     }
 
-    /// Forgets the refusals whose wait is over.
+    /// Forgets the rejections whose delay has passed.
     pub fn end_waits(&mut self) {
         self.refused.retain(|_, until| *until > Instant::now());
     }
 
-    /// Carries out jobs side by side. One that fails holds up no other.
+    /// Runs jobs concurrently. A failing job does not block the others.
     pub async fn carry_out<K: Kind>(
         &mut self,
         shell: &Shell<'_>,
@@ -79,7 +80,7 @@ impl Writer {
         mut jobs: Vec<Job<K>>,
     ) -> Outcome {
         let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
-        // What takes rights away never waits.
+        // Never delay a write that may revoke ACLs.
         let changes_delegate =
             |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
         jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
@@ -90,9 +91,10 @@ impl Writer {
         for (job, result) in jobs.iter().zip(results) {
             let Err(error) = result else { continue };
             if !error.is_harmless() {
-                let (original, cluster) =
-                    (job.original.as_deref().map(name_of), shell.scene.policy.reference());
-                tracing::warn!(cluster, kind = %K::kind(&()), ?original, %error, "a write failed; trying again");
+                let original = job.original.as_deref().map(name_of);
+                let original = original.map(|(namespace, name)| format!("{namespace}/{name}"));
+                let cluster = shell.scene.policy.reference();
+                tracing::warn!(cluster, kind = %K::kind(&()), original, %error, "failed to sync a resource from another namespace; retrying");
             }
             outcome = outcome.max(match error {
                 Error::Refused(_) => {
@@ -125,8 +127,7 @@ impl Shell<'_> {
                 (_, None) => Ok(()),
             };
             if let (Err(Error::Refused(why)), Some(original)) = (&done, job.original.as_deref()) {
-                let message =
-                    format!("the API server refuses what the operator writes for this object: {why}");
+                let message = format!("the API server rejected the operator's write for this object: {why}");
                 let ready = self.scene.condition(original, READY, false, "WriteRefused", message);
                 if original.conditions() != std::slice::from_ref(&ready) {
                     let status =
@@ -147,13 +148,13 @@ impl Shell<'_> {
                 within(api.patch(&name, &patching(), &Patch::Merge(patch))).await?
             }
             Write::Status(status) => {
-                // An object made anew under the name is another one.
+                // Include the UID, so that a re-created object is not patched.
                 let patch = json!({ "metadata": { "uid": uid }, "status": status });
                 within(api.patch_status(&name, &patching(), &Patch::Merge(patch))).await.map_err(other_uid)?
             }
             Write::TakeOut(annotation, value) => {
                 let request = Annotation { object: &name, uid: uid.as_deref(), name: annotation, value };
-                // The API server calls a request that has changed meanwhile invalid.
+                // If the annotation has changed in the meantime, the API server reports the patch as invalid.
                 let taken = within(request.replace(&api, MANAGER, None)).await;
                 taken.map_err(
                     |error| if matches!(error, Error::Refused(_)) { Error::Conflict } else { error },
@@ -175,7 +176,7 @@ impl Shell<'_> {
             Write::Delete(name, uid, version) => {
                 let same = Preconditions { uid: uid.clone(), resource_version: version.clone() };
                 match within(api.delete(name, &DeleteParams::default().preconditions(same))).await {
-                    Ok(_) => tracing::info!(namespace = self.books.cluster.0, name, "a delegate is deleted"),
+                    Ok(_) => tracing::info!(namespace = self.books.cluster.0, name, "deleted a delegate"),
                     Err(Error::NotFound) => {}
                     Err(error) => return Err(error),
                 }
@@ -193,17 +194,17 @@ impl Shell<'_> {
             Err(Error::Conflict) => {
                 let other = within(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
-                    // The watch is about to bring it.
+                    // The watch will deliver it shortly.
                     return Err(Error::Conflict);
                 }
                 let namespace = &self.books.cluster.0;
                 return Err(Error::Refused(format!(
-                    "{namespace}/{name} is another's: give this object another name"
+                    "the delegate name {namespace}/{name} is already in use: rename this object"
                 )));
             }
             made => made?,
         };
-        // At once, for the original may be deleted before the next round.
+        // Bind the delegate immediately, because the original may be deleted before the next reconcile.
         let record = Record { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.books.put_answer(made);
@@ -212,7 +213,8 @@ impl Shell<'_> {
         Ok(())
     }
 
-    /// Watches are in no order among each other: a label may have been taken off the namespace before the original went.
+    /// Reads the original and its namespace again before deleting a topic. Watches are not ordered relative
+    /// to each other, so the namespace may have lost a label before the original was deleted.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
         let mut permit = self.scene.permit(namespace);
@@ -236,7 +238,7 @@ impl Shell<'_> {
     }
 }
 
-/// The API server calls a patch with the uid of an earlier object invalid.
+/// Converts a UID mismatch, which the API server reports as invalid, into a conflict.
 fn other_uid(error: Error) -> Error {
     match error {
         Error::Refused(why) if why.contains("metadata.uid") => Error::Conflict,

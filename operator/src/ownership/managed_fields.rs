@@ -1,14 +1,16 @@
-//! Which program manages the fields of an object that another one made from a copy. An apply takes away only what its own manager
-//! has set: without this the port of a listener that is taken out later would stay for good. Pure.
+//! Takes over the managed fields of an object that another tool created from a copy. An apply only removes
+//! fields that its own manager has set. Without this, the port of a listener that is removed later would stay
+//! forever.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
 use serde_json::{Map, Value};
 
 use crate::api::MANAGER;
 
-/// Fields whose parts come and go with what a KafkaCluster says.
+/// Fields whose content depends on the KafkaCluster.
 const CONTENT: [&str; 2] = ["f:spec", "f:data"];
-/// Parts of a Service's `spec` that Kubernetes and clouds fill in, and that no apply may take away.
+/// Fields of a Service's `spec` that Kubernetes and cloud controllers fill in, and that an apply must not
+/// remove.
 const FILLED_IN: [&str; 7] = [
     "f:clusterIP",
     "f:clusterIPs",
@@ -19,8 +21,8 @@ const FILLED_IN: [&str; 7] = [
     "f:loadBalancerIP",
 ];
 
-/// The managers of an object, with the operator in the place of the one that made it. None: the operator manages it already, as
-/// after a restore by Velero, which puts the managers back.
+/// Returns the managed fields with the operator in place of the object's creator. Returns None if the
+/// operator already manages them, as after a restore by Velero, which preserves managers.
 pub fn take_over(managers: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is_operator = |entry: &ManagedFieldsEntry| {
         entry.manager.as_deref() == Some(MANAGER) && entry.operation.as_deref() == Some("Apply")

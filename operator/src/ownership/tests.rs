@@ -1,4 +1,4 @@
-//! Whose an object is, one table.
+//! Table tests of object ownership.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Requests in annotations that are carried out: they are taken away, if they still say the same.
+//! Removes the annotations of handled requests, provided that their values are unchanged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::error::Error;
 use crate::requests::{Done, finish};
 use crate::state::Handle;
 
-/// Annotations that asked for elections, taken away at once.
+/// Maximum number of election annotations removed concurrently.
 const CONCURRENT_ANNOTATION_WRITES: usize = 16;
-/// Wait after one that stays.
+/// Delay after a failed removal.
 const ANNOTATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Takes out a request that the plan has carried out.
+/// Removes the annotation of a request that the plan has handled.
 pub async fn take_out_answered(
     context: &Context,
     handle: &Handle,
@@ -59,7 +59,7 @@ pub async fn take_out_answered(
     }
 }
 
-/// Notes in a KafkaTopic which partitions its request has placed, while that is still there to say so.
+/// Records on a KafkaTopic which partitions its request has placed, before the request is removed.
 async fn pin(context: &Context, done: &Done<'_>, placed: &BTreeSet<i32>) -> Result<(), Error> {
     if placed.is_empty() {
         return Ok(());
@@ -73,7 +73,7 @@ async fn pin(context: &Context, done: &Done<'_>, placed: &BTreeSet<i32>) -> Resu
     within(api.patch(done.name, &parameters, &Patch::Merge(body))).await.map(drop)
 }
 
-/// Takes out requests for elections that were held or cannot be, while the next plans are made.
+/// Removes election requests that were handled or rejected. It runs concurrently with later plans.
 pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec<HandledElectionRequest>) {
     let all = futures::stream::iter(done).map(|done| take_out_election(&context, &handle, done));
     all.buffer_unordered(CONCURRENT_ANNOTATION_WRITES).for_each(|()| std::future::ready(())).await;
@@ -82,7 +82,7 @@ pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec
 
 async fn take_out_election(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
-    // What could not be held may be asked for again.
+    // A rejected election may be requested again.
     let is_refused = |one: &&str| one.parse::<Wish>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();
     let request = Done {
@@ -97,7 +97,7 @@ async fn take_out_election(context: &Context, handle: &Handle, done: HandledElec
     let topic = finish::<KafkaTopic>(context, &request).await;
     if let Err(error) = &topic {
         if !error.is_harmless() {
-            tracing::warn!(topic = name, %error, "the annotation {} stays for now", names::ELECT_LEADERS);
+            tracing::warn!(topic = name, %error, "failed to remove the annotation {}; retrying", names::ELECT_LEADERS);
         }
         tokio::time::sleep(ANNOTATION_RETRY_DELAY).await;
     }
@@ -108,7 +108,8 @@ async fn take_out_election(context: &Context, handle: &Handle, done: HandledElec
     state.controller.election_request_done(name);
 }
 
-/// Takes out the annotation that declares a restore of etcd: the newest state of everything is put back.
+/// Removes the annotation that declares an etcd restore, after all partitions have recovered their latest
+/// state.
 pub async fn end_restore(
     context: &Context,
     handle: &Handle,
@@ -129,7 +130,8 @@ pub async fn end_restore(
     handle.state().take_cluster_answer(got);
     handle.wake_partitions.notify_one();
     handle.wake_objects.notify_one();
-    let message = "the newest state that replicas remember is put back for every partition: the restore of etcd is over";
+    let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
+         knew";
     context.tell(&about, EventType::Normal, "RestoreOver", "Plan", message.to_owned()).await;
     Ok(())
 }

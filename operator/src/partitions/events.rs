@@ -1,4 +1,4 @@
-//! Tells people what a plan has led to, by Events on their objects.
+//! Publishes the notes of a plan as Kubernetes Events.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource as _;
@@ -11,20 +11,20 @@ use crate::context::Context;
 use crate::hash::fnv1a;
 use crate::state::Handle;
 
-/// Events in line.
+/// Capacity of the queue.
 const LINE: usize = 1024;
 
-/// Events that are to be written, one after the other: no plan waits for them.
+/// A queue of Events that are written one at a time, so that no plan waits for them.
 pub struct Events(mpsc::Sender<(ObjectReference, Note)>);
 
 impl Events {
-    /// The line, and what writes from it for as long as the line is there.
+    /// Returns the queue, and a future that writes its Events until the queue is dropped.
     pub fn new(context: Context) -> (Self, impl Future<Output = ()>) {
         let (line, notes) = mpsc::channel(LINE);
         (Self(line), write(context, notes))
     }
 
-    /// Puts what a plan tells in line; what does not fit is only logged.
+    /// Logs and queues the notes of a plan. If the queue is full, they are only logged.
     pub fn put(&self, handle: &Handle, cluster: Option<&KafkaCluster>, plan: &Plan) {
         let (namespace, name) = &handle.name;
         for note in &plan.notes {
@@ -47,7 +47,7 @@ impl Events {
 async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Note)>) {
     while let Some((about, note)) = notes.recv().await {
         let type_ = if note.warning { EventType::Warning } else { EventType::Normal };
-        // Events of one reason and action are a series, which keeps the message of the first.
+        // Events with the same reason and action are merged into a series that keeps the first message.
         let action = match MOVE_REASONS.contains(&note.reason) {
             true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
             false => "Plan".to_owned(),

@@ -1,4 +1,4 @@
-//! Writes the statuses of topics: many at once, and partition state never waits for them.
+//! Writes KafkaTopic statuses concurrently, without delaying partition state writes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,21 +21,21 @@ use crate::error::Error;
 use crate::state::Handle;
 use crate::watch::trim;
 
-/// Writes under way at once. The API server takes about 1,000 small writes a second from sixteen writers.
+/// Maximum number of concurrent writes. With 16 writers, the API server handles about 1,000 small writes per
+/// second.
 const CONCURRENT_STATUS_WRITES: usize = 16;
-/// Of those that tell of replicas out of sync alone: after a failure there are thousands of them, while the changes of
-/// partitions that end it are waited for.
+/// Maximum number of concurrent minor writes, which only report out-of-sync replicas. A failure causes
+/// thousands of them, and they must not delay the partition changes that end the failure.
 const MINOR_AT_ONCE: usize = 2;
-/// How long a status waits that differs in nothing but replicas out of sync: a broker that restarts makes thousands of
-/// them, and unmakes them a moment later.
+/// Delay of a minor write. A broker restart causes thousands of them, and they become obsolete moments later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
-/// Wait after a write that failed.
+/// Delay after a failed write.
 const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Fields that may be absent: a merge patch has to say so.
+/// Optional fields, which a merge patch must set to null to remove them.
 const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 
-/// The statuses that are to be written: at most one a topic, for the controller hands out the next one only when the
-/// last one is done.
+/// The pending status writes. There is at most one per topic, because the controller only issues the next
+/// write when the previous write is done.
 #[derive(Default)]
 pub struct Statuses {
     lines: Mutex<Lines>,
@@ -44,13 +44,13 @@ pub struct Statuses {
 
 #[derive(Default)]
 struct Lines {
-    /// To be written now.
+    /// Writes that are due.
     due: VecDeque<StatusWrite>,
-    /// To be written now, a few at a time.
+    /// Minor writes that are due, and run with low concurrency.
     due_minor: VecDeque<StatusWrite>,
-    /// To be judged anew later, in the order of their times.
+    /// Topics with a delayed minor write, ordered by when to evaluate them again.
     minor: VecDeque<(Instant, String)>,
-    /// Those that have waited, and until when that counts: what is still to be written is written.
+    /// Topics whose delay has passed. Until the given time, their next minor write is not delayed again.
     waited: HashMap<String, Instant>,
 }
 
@@ -64,7 +64,7 @@ impl Lines {
         }
     }
 
-    /// The next one to be written while so many are under way.
+    /// Returns the next write to start, given the number of writes in flight.
     fn next(&mut self, under_way: usize) -> Option<StatusWrite> {
         match under_way {
             ..MINOR_AT_ONCE => self.due.pop_front().or_else(|| self.due_minor.pop_front()),
@@ -73,12 +73,12 @@ impl Lines {
         }
     }
 
-    /// The names whose wait is over.
+    /// Returns the topics whose delay has passed.
     fn ripe(&mut self, now: Instant) -> Vec<String> {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
-            // Most of what waited has passed by itself, and is not heard of again.
+            // Most delayed changes have become obsolete and never come back, so drop their expired entries.
             self.waited.retain(|_, until| now < *until);
             self.waited.extend(names.iter().map(|name| (name.clone(), now + MINOR_WAIT)));
         }
@@ -87,7 +87,7 @@ impl Lines {
 }
 
 impl Statuses {
-    /// Puts statuses in line.
+    /// Queues status writes.
     pub fn put(&self, writes: Vec<StatusWrite>) {
         if !writes.is_empty() {
             let (mut lines, now) = (self.lines(), Instant::now());
@@ -105,7 +105,7 @@ impl Statuses {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what comes, for as long as the operator runs.
+    /// Writes queued statuses until the task is aborted.
     pub async fn run(self: Arc<Self>, handle: Arc<Handle>, context: Context) {
         let api: Api<KafkaTopic> = Api::namespaced(context.client.clone(), &handle.name.0);
         let mut under_way = FuturesUnordered::new();
@@ -134,7 +134,7 @@ async fn until(time: Option<Instant>) {
     }
 }
 
-/// The controller hands out the statuses again that still differ.
+/// Has the controller issue new writes for the statuses that still differ.
 fn judge_anew(handle: &Handle, names: &[String]) {
     if !names.is_empty() {
         let mut state = handle.state();
@@ -144,7 +144,7 @@ fn judge_anew(handle: &Handle, names: &[String]) {
     }
 }
 
-/// What the API server has now goes back to where the next plan is made.
+/// Passes the result of a write to the controller.
 fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
     let mut state = handle.state();
     if let Some(topic) = answer {
@@ -155,7 +155,7 @@ fn hand_in(handle: &Handle, name: &str, answer: Option<KafkaTopic>) {
     handle.wake_partitions.notify_one();
 }
 
-/// Writes one status. `None`: it could not be; what is to be written is judged anew.
+/// Writes one status. On failure it returns None, and the controller evaluates the status again.
 async fn carry_out(
     context: &Context,
     api: &Api<KafkaTopic>,
@@ -165,9 +165,9 @@ async fn carry_out(
         Ok(topic) => Some(topic),
         Err(error) => {
             if !error.is_harmless() {
-                tracing::warn!(topic = write.name, %error, "the status of a topic could not be written");
+                tracing::warn!(topic = write.name, %error, "failed to write a KafkaTopic's status");
             }
-            // An object that is gone, or not ours to write, is no reason to hurry.
+            // Also wait if the object is gone or leadership was lost; a fast retry would not help.
             tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }
@@ -186,14 +186,14 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
         }
     }
     if let Some(id) = write.id {
-        // A change of the object meanwhile may name another id.
+        // Require the resourceVersion, because a concurrent change may have set a different id.
         let annotations = json!({ names::TOPIC_ID: id.as_hyphenated().to_string() });
         let metadata =
             json!({ "uid": write.uid, "resourceVersion": write.version, "annotations": annotations });
         let body = Patch::Merge(json!({ "metadata": metadata }));
         let _: KafkaTopic = within(api.patch(&write.name, &parameters, &body)).await?;
     }
-    // An object made anew under the name is another one: the API server answers with a conflict.
+    // Include the UID, so that the API server reports a conflict for a re-created object.
     let body = json!({ "metadata": { "uid": write.uid }, "status": status });
     within(api.patch_status(&write.name, &parameters, &Patch::Merge(body))).await
 }
@@ -218,23 +218,19 @@ mod tests {
         assert_eq!(lines.due.iter().map(|write| write.name.as_str()).collect::<Vec<_>>(), ["offline"]);
         assert!(lines.ripe(begun).is_empty());
         assert_eq!(lines.ripe(begun + MINOR_WAIT), ["behind"]);
-        // Judged anew: it still differs.
+        // After the delay, the status still differs.
         lines.put(write("behind", true), begun + MINOR_WAIT);
-        // The next one waits again.
+        // The next write is delayed again.
         lines.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((lines.due.len(), lines.due_minor.len()), (1, 1));
-        // So does one that had nothing to write when its wait was over.
+        // So is a write for a topic that had nothing to write when its delay passed.
         assert_eq!(lines.ripe(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
         lines.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((lines.due_minor.len(), lines.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);
         assert_eq!(name(lines.next(CONCURRENT_STATUS_WRITES)), None);
         assert_eq!(name(lines.next(MINOR_AT_ONCE)).as_deref(), Some("offline"));
-        assert_eq!(
-            name(lines.next(MINOR_AT_ONCE)),
-            None,
-            "what passes by itself does not crowd out the rest"
-        );
+        assert_eq!(name(lines.next(MINOR_AT_ONCE)), None, "minor writes do not crowd out other writes");
         assert_eq!(name(lines.next(MINOR_AT_ONCE - 1)).as_deref(), Some("behind"));
     }
 }

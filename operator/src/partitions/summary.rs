@@ -1,4 +1,4 @@
-//! What the cluster's status tells of topics, partitions and brokers, and when it is worth telling.
+//! Decides when changes to the partition summary are published to the metrics and the cluster status.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use milena_controller::lease::Instant;
 use crate::context::Context;
 use crate::state::{Handle, Summary};
 
-/// News of replicas out of sync are told no more often than this.
+/// Minimum interval between updates that only concern out-of-sync replicas or bytes to copy.
 const MINOR_NEWS: Duration = Duration::from_secs(1);
-/// While partitions move it is looked so often how many bytes they lack.
+/// Interval between progress updates during reassignments.
 const MOVES_NEWS: Duration = Duration::from_secs(5);
 
-/// What the task that looks after the cluster's objects was last woken for.
+/// The summary that was last published.
 #[derive(Default)]
 pub struct Told {
     summary: Summary,
     at: Instant,
-    /// When it was last looked whether there is news.
+    /// When the summary was last compared.
     looked_at: Instant,
-    /// When it is to be told of what came too soon after that.
+    /// When a postponed update is due.
     due: Option<Instant>,
 }
 
 impl Told {
-    /// Shows a summary in the metrics, and wakes the task that writes the cluster's status, if there is news. While replicas
-    /// fall behind and catch up there is news with each partition: that is told once a second.
+    /// Updates the metrics and wakes the cluster reconciler if the summary changed. While replicas fall
+    /// behind and catch up, every partition changes it, so those updates are limited to one per second.
     pub fn show(&mut self, context: &Context, handle: &Handle, summary: Summary, first: bool, now: Instant) {
         self.looked_at = now;
         if !first && self.summary == summary {
@@ -49,9 +49,9 @@ impl Told {
         handle.wake_objects.notify_one();
     }
 
-    /// When to look again if nothing happens.
+    /// Returns when to check again if no event arrives.
     pub fn next_look(&self) -> Option<Instant> {
-        // Renewals of Leases, which tell how far moves are, wake no task.
+        // Lease renewals carry the reassignment progress but wake no task.
         let moves = (self.summary.moving > 0).then(|| self.looked_at + MOVES_NEWS);
         self.due.into_iter().chain(moves).min()
     }

@@ -17,11 +17,11 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Versions};
 
-/// Asks for no more than an object's metadata. The rest is what was written: after a broker's death an API server has better
-/// to do than to write out hundreds of partitions, and so has the operator, which would read them.
+/// Accept header that requests only the metadata in the response. The rest is what was just written, and
+/// after a broker failure neither side should spend time serializing hundreds of partitions.
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
-/// Wait for an API server that does not answer.
+/// Delay after a failed read.
 const PARTITIONS_READ_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Maximum number of independent objects written concurrently.
@@ -51,10 +51,10 @@ pub async fn write_all(
     stream::select(concurrent, sequential).collect().await
 }
 
-/// Writes one object, and hands in what is there then.
+/// Writes one object and passes its resulting state to the controller.
 ///
 /// # Errors
-/// As [`write`]; what is there instead was handed in.
+/// Same as [`write`]. The controller then gets the object's current state.
 async fn write_and_apply(
     context: &Context,
     handle: &Handle,
@@ -69,7 +69,7 @@ async fn write_and_apply(
             Ok(())
         }
         Err(error) => {
-            // Whether or not the write was done: what is there now is what the next one begins from.
+            // Whether or not the write succeeded, the next plan must start from the current state.
             match read(context, cluster, change.chunk).await {
                 Ok(Some(object)) => handle.state().take_chunk_answer(object),
                 Ok(None) => {
@@ -84,10 +84,10 @@ async fn write_and_apply(
     }
 }
 
-/// Writes an object over the version that the decision was made on.
+/// Writes an object, provided that it still has the version that the plan was based on.
 ///
 /// # Errors
-/// [`Error::Conflict`] if it is no longer that version, [`Error::NotFound`] if it is gone.
+/// [`Error::Conflict`] if the version has changed, and [`Error::NotFound`] if the object was deleted.
 async fn write(
     context: &Context,
     cluster: &KafkaCluster,
@@ -115,10 +115,10 @@ async fn write(
     Ok(KafkaPartitions { metadata: answer.metadata, ..object })
 }
 
-/// An object as it is now, past every cache.
+/// Reads an object, bypassing the cache.
 ///
 /// # Errors
-/// When the API server does not answer.
+/// Fails if the request to the API server fails.
 async fn read(
     context: &Context,
     cluster: &KafkaCluster,
@@ -131,8 +131,8 @@ fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {
     Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default())
 }
 
-/// The state of partitions goes with the cluster only where the volumes do: records that stay could not be found again
-/// without it, for epochs must never go back.
+/// Returns the object's metadata. The KafkaCluster only owns it if the volumes are also deleted with the
+/// cluster. Retained data is unusable without its partition state, because epochs must never decrease.
 fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> ObjectMeta {
     let labels = [
         (names::CLUSTER, cluster.name_any()),

@@ -1,5 +1,5 @@
-//! Who asks, and whether they may: the API server has logged the user in and names them in headers, which count only over a
-//! connection with its certificate.
+//! Authenticates and authorizes callers. The API server authenticates the user and passes the identity in
+//! headers, which are only trusted on a connection with its client certificate.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use super::query::Metric;
 use super::{GROUP, Refusal, VERSION};
 use crate::api::within;
 
-/// Whose request it is.
+/// The sender of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// A user of Kubernetes, by way of the API server.
+    /// A Kubernetes user, proxied by the API server.
     User(User),
-    /// Another replica of this operator, which has checked its user's rights.
+    /// Another replica of this operator, which has already authorized its user.
     Replica,
 }
 
-/// A user as the API server has logged them in.
+/// A user that the API server has authenticated.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct User {
     name: String,
@@ -33,11 +33,11 @@ pub struct User {
     extra: BTreeMap<String, Vec<String>>,
 }
 
-/// By what the API server is known when it passes requests on, and in which headers it names their users.
+/// The API server's front proxy config: its client certificate, and the headers that identify the user.
 #[derive(Debug)]
 pub struct FrontProxy {
     clients: Clients,
-    /// Empty: any.
+    /// Allowed common names. An empty list allows any name.
     names: Vec<String>,
     user_headers: Vec<String>,
     uid_headers: Vec<String>,
@@ -46,7 +46,7 @@ pub struct FrontProxy {
 }
 
 impl FrontProxy {
-    /// What the ConfigMap `extension-apiserver-authentication` says.
+    /// Parses the ConfigMap `extension-apiserver-authentication`.
     pub fn read(data: &BTreeMap<String, String>) -> Result<Self, String> {
         let list = |name: &str| match data.get(name).filter(|text| !text.is_empty()) {
             Some(text) => serde_json::from_str::<Option<Vec<String>>>(text)
@@ -55,7 +55,7 @@ impl FrontProxy {
             None => Ok(Vec::new()),
         };
         let authorities = data.get("requestheader-client-ca-file").ok_or(
-            "the API server runs without --requestheader-client-ca-file, so it passes no requests on",
+            "the API server runs without --requestheader-client-ca-file, so API aggregation is disabled",
         )?;
         let authorities = read_certificates(authorities.as_bytes()).map_err(|error| error.to_string())?;
         Ok(Self {
@@ -68,7 +68,7 @@ impl FrontProxy {
         })
     }
 
-    /// The user that the headers name, if these certificates are the API server's.
+    /// Returns the user in the headers if the certificates belong to the API server.
     fn user(&self, shown: &[CertificateDer<'_>], headers: &HeaderMap, now: i64) -> Option<User> {
         self.clients.name_of(shown, now).filter(|name| self.names.is_empty() || self.names.contains(name))?;
         let text =
@@ -83,7 +83,7 @@ impl FrontProxy {
             if let Some(key) =
                 prefixes.find_map(|prefix| name.as_str().strip_prefix(&prefix.to_ascii_lowercase()))
             {
-                // Percent-encoded as a path is, in which these two stand for themselves.
+                // The key is percent-encoded like a path, where `+` and `&` are literal.
                 let key = key.replace('+', "%2B").replace('&', "%26");
                 let key = form_urlencoded::parse(key.as_bytes()).map(|(key, _)| key).collect();
                 extra.entry(key).or_default().push(text(value));
@@ -95,7 +95,7 @@ impl FrontProxy {
     }
 }
 
-/// Whose request has these headers, over a connection with these certificates.
+/// Identifies the caller from a request's headers and the connection's client certificates.
 pub fn identify(
     credentials: &Credentials,
     shown: &[CertificateDer<'_>],
@@ -105,11 +105,11 @@ pub fn identify(
     let replica = || credentials.replicas.name_of(shown, now).map(|_| Caller::Replica);
     let caller = credentials.front_proxy.user(shown, headers, now).map(Caller::User).or_else(replica);
     caller.ok_or_else(|| {
-        Refusal::new(StatusCode::UNAUTHORIZED, "metrics are served by way of the API server alone")
+        Refusal::new(StatusCode::UNAUTHORIZED, "metrics are only served through the API server")
     })
 }
 
-/// Has the API server say whether the user may read a metric there.
+/// Checks with a SubjectAccessReview that the user may read a metric in a namespace.
 pub async fn authorize(client: &Client, user: &User, namespace: &str, metric: Metric) -> Result<(), Refusal> {
     let attributes = ResourceAttributes {
         group: Some(GROUP.to_owned()),
@@ -181,6 +181,6 @@ mod tests {
         data.insert("requestheader-allowed-names".into(), "[]".into());
         assert!(user(&data, &authority, "kubelet", &headers).is_some());
         data.insert("requestheader-allowed-names".into(), "front".into());
-        assert!(FrontProxy::read(&data).is_err(), "a list that cannot be read does not stand for anybody");
+        assert!(FrontProxy::read(&data).is_err(), "an invalid list must not allow everyone");
     }
 }

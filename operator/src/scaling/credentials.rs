@@ -1,5 +1,6 @@
-//! By what the API server and the replicas know each other. The replica that works keeps an authority in a Secret, and its certificate
-//! in the APIService; each replica signs certificates of its own with it, which never leave its memory.
+//! TLS credentials of the external metrics server. The leader keeps a CA in a Secret and publishes its
+//! certificate in the APIService. Each replica uses the CA to sign its own certificates, which it only keeps
+//! in memory.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -28,40 +29,40 @@ use crate::clock::unix_time;
 use crate::context::Context;
 use crate::secrets::text;
 
-/// Annotation of the Secret: address and port of the replica that works.
+/// Annotation of the Secret with the leader's address and port.
 pub const WORKING_REPLICA: &str = "milena.dev/working-replica";
-/// How soon a replica follows a change of the Secret, the APIService or the API server's certificates.
+/// Polling interval for the Secret, the APIService and the API server's certificates.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
-/// Wait after something was missing.
+/// Delay after a failure, or while the CA is missing.
 const REFRESH_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// What one replica shows and believes.
+/// The certificates that one replica presents and trusts.
 pub struct Credentials {
     pub server: Arc<ServerConfig>,
-    /// For connections to the replica that works.
+    /// Client config for connections to the leader.
     pub client: Arc<ClientConfig>,
     pub replicas: Clients,
     pub front_proxy: FrontProxy,
 }
 
-/// The name of the Service and of the Secret, which the chart makes.
+/// Returns the name of the Service and the Secret, which the chart creates.
 pub fn object_name(context: &Context) -> String {
     format!("{}-scaling", context.lease.1)
 }
 
-/// The name that the API server looks for in a replica's certificate.
+/// Returns the host name that the API server expects in a replica's certificate.
 pub fn host_name(context: &Context) -> String {
     format!("{}.{}.svc", object_name(context), context.lease.0)
 }
 
-/// The Secrets of the operator's own namespace.
+/// Returns the API for Secrets in the operator's namespace.
 pub fn secrets(context: &Context) -> Api<Secret> {
     Api::namespaced(context.client.clone(), &context.lease.0)
 }
 
-/// Keeps `current` so for as long as the operator runs. While the API server is away it stays as it was.
+/// Keeps `current` up to date until the operator stops. While the API server is down, the last value is kept.
 pub async fn keep(
     context: Context,
     own_address: SocketAddr,
@@ -72,7 +73,7 @@ pub async fn keep(
         leader.mark_unchanged();
         let failure = refresh(&context, own_address, &current).await.err().map(|error| error.to_string());
         if let Some(error) = failure.as_ref().filter(|_| failure != told) {
-            tracing::warn!(error, "external metrics may not be served; trying again");
+            tracing::warn!(error, "failed to refresh the external metrics certificates; retrying");
         }
         let is_served = failure.is_none() && current.borrow().is_some();
         told = failure;
@@ -143,7 +144,7 @@ async fn read_front_proxy(context: &Context) -> Result<FrontProxy, Failure> {
     Ok(FrontProxy::read(&data.unwrap_or_default())?)
 }
 
-/// Has the API server trust the authority.
+/// Writes the CA certificate to the APIService's `caBundle`.
 async fn publish(context: &Context, authority: &Authority) -> Result<(), Failure> {
     let (api, name) = (Api::<APIService>::all(context.client.clone()), format!("{VERSION}.{GROUP}"));
     let spec = within(api.get(&name)).await?.spec.unwrap_or_default();
@@ -151,7 +152,7 @@ async fn publish(context: &Context, authority: &Authority) -> Result<(), Failure
     let service = (service.namespace.unwrap_or_default(), service.name.unwrap_or_default());
     if service != (context.lease.0.clone(), object_name(context)) {
         return Err(format!(
-            "it leads to the Service {}/{}, and there can be only one",
+            "it points to the Service {}/{}, and a cluster can have only one external metrics provider",
             service.0, service.1
         )
         .into());

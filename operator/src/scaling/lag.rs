@@ -1,5 +1,5 @@
-//! A group's lag, from its coordinator and the leaders of its partitions. Where one of them does not tell there is no figure, and the
-//! autoscaler leaves the pods as they are.
+//! Computes a group's lag from its coordinator and the leaders of its partitions. If any of them does not
+//! respond, the request fails and the autoscaler keeps the current replica count.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,10 +29,10 @@ use crate::liveness::{ProbeOutcome, probe};
 use crate::namespaces::refuse_namespace;
 use crate::state::Clusters;
 
-/// How long a broker may take for one answer.
+/// Timeout of one request to a broker.
 const LAG_QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The lag as a quantity of Kubernetes, for an autoscaler in `namespace`.
+/// Returns the lag as a Kubernetes quantity, for an autoscaler in `namespace`.
 pub async fn find(
     context: &Context,
     clusters: &Clusters,
@@ -47,7 +47,7 @@ pub async fn find(
         None => {
             return Err(Refusal::new(
                 StatusCode::BAD_REQUEST,
-                "cluster-namespace needs the label cluster, too",
+                "the label cluster-namespace also requires the label cluster",
             ));
         }
     };
@@ -56,7 +56,7 @@ pub async fn find(
         (state.cluster.clone(), state.brokers.processes())
     });
     let Some(cluster) = cluster else {
-        let message = format!("the operator looks after no KafkaCluster {} in the namespace {home}", name.1);
+        let message = format!("the operator manages no KafkaCluster {} in the namespace {home}", name.1);
         return Err(Refusal::new(StatusCode::NOT_FOUND, message));
     };
     let refusal = refuse_namespace(context, &name, Some(cluster.clone()), namespace).await;
@@ -78,27 +78,28 @@ async fn only_cluster(context: &Context, namespace: &str) -> Result<String, Refu
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
     let names: Vec<String> = match within(api.list_metadata(&ListParams::default())).await {
         Ok(list) => list.iter().map(|cluster| cluster.name_any()).collect(),
-        // The operator does not look after that namespace.
+        // The operator does not watch this namespace.
         Err(Error::Refused(_)) => Vec::new(),
         Err(error) => return Err(Refusal::unavailable(error)),
     };
     let (status, advice) = match &names[..] {
         [only] => return Ok(only.clone()),
-        [] => {
-            (StatusCode::NOT_FOUND, "no KafkaCluster: name one by the labels cluster and cluster-namespace")
-        }
-        _ => (StatusCode::BAD_REQUEST, "several KafkaClusters: name one by the label cluster"),
+        [] => (
+            StatusCode::NOT_FOUND,
+            "no KafkaCluster: select one with the labels cluster and cluster-namespace",
+        ),
+        _ => (StatusCode::BAD_REQUEST, "several KafkaClusters: select one with the label cluster"),
     };
     Err(Refusal::new(status, format!("the namespace {namespace} has {advice}")))
 }
 
-/// Whether another namespace has rights to its own groups alone.
+/// Returns whether other namespaces may only access their own groups.
 fn keeps_namespaces_apart(spec: &KafkaClusterSpec) -> bool {
     spec.authorization.is_some()
         && spec.namespaces.as_ref().is_none_or(|them| them.rights != NamespaceRights::Any)
 }
 
-/// Whether a group is named as those are that a namespace may give its users rights to.
+/// Returns whether a group's name is one that the namespace may grant ACLs for.
 fn is_group_of(namespace: &str, group: &str) -> bool {
     group.strip_prefix(namespace).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '_']))
 }
@@ -109,12 +110,13 @@ struct Brokers<'a> {
 }
 
 impl Brokers<'_> {
-    /// Where the group stands, as the first broker says that has it. Groups of other namespaces than `only_of` are as if they were not there.
+    /// Returns the group's committed offsets from the first broker that has the group. If `only_of` is set,
+    /// groups of other namespaces are treated as missing.
     async fn positions(&self, query: &Query, only_of: Option<&str>) -> Result<Vec<Position>, Refusal> {
         let question = Request::Offsets { group: query.group.clone(), topic: query.topic.clone() };
         let mut answers: FuturesUnordered<_> =
             self.processes.keys().map(|id| self.ask(*id, &question)).collect();
-        let mut failure = self.processes.is_empty().then(|| "no broker runs".to_owned());
+        let mut failure = self.processes.is_empty().then(|| "no broker is running".to_owned());
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok(Response::Offsets { group, is_share_group, positions })
@@ -123,15 +125,16 @@ impl Brokers<'_> {
                     return match &query.topic {
                         _ if is_share_group => Err(Refusal::new(
                             StatusCode::BAD_REQUEST,
-                            "that is a share group, which commits no offsets",
+                            "the group is a share group, which has no committed offsets",
                         )),
-                        // A commit proves the right to read it: without one a namespace would see into any topic.
+                        // A committed offset proves read access. Without this check, a namespace could see
+                        // the offsets of any topic.
                         Some(topic)
                             if only_of.is_some() && positions.iter().all(|one| one.offset.is_none()) =>
                         {
                             Err(Refusal::new(
                                 StatusCode::NOT_FOUND,
-                                format!("the group has committed no offset of a topic {topic}"),
+                                format!("the group has no committed offset for the topic {topic}"),
                             ))
                         }
                         Some(topic) if positions.is_empty() => Err(Refusal::new(
@@ -151,19 +154,20 @@ impl Brokers<'_> {
         };
         Err(match (failure, only_of) {
             (Some(why), _) => {
-                Refusal::unavailable(format!("no broker that answers has a group {group}; {why}"))
+                Refusal::unavailable(format!("none of the responding brokers has a group {group}; {why}"))
             }
             (None, None) => Refusal::new(StatusCode::NOT_FOUND, format!("the cluster has no group {group}")),
             (None, Some(own)) => Refusal::new(
                 StatusCode::NOT_FOUND,
                 format!(
-                    "the cluster has no group {group} among this namespace's, which are {own}, {own}.… and {own}_…"
+                    "the cluster has no group {group} that this namespace may read; allowed names are \
+                     {own}, {own}.* and {own}_*"
                 ),
             ),
         })
     }
 
-    /// The records beyond these positions, and the age of the oldest in milliseconds.
+    /// Returns the number of records after these positions, and the age of the oldest record in milliseconds.
     async fn behind(&self, positions: Vec<Position>, with_age: bool) -> Result<(i64, i64), Refusal> {
         let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
         for position in positions {
@@ -175,7 +179,7 @@ impl Brokers<'_> {
         let parts = by_leader.into_iter().map(|(id, positions)| async move {
             match self.ask(id, &Request::Behind { positions, with_age }).await? {
                 Response::Behind { records, age_ms } => Ok((records, age_ms)),
-                _ => Err(format!("broker {id} answers another question")),
+                _ => Err(format!("broker {id} sent an unexpected response")),
             }
         });
         let parts = try_join_all(parts).await.map_err(Refusal::unavailable)?;
@@ -190,9 +194,9 @@ impl Brokers<'_> {
             Ok(Response::Unknown(why)) => Err(format!("broker {id}: {why}")),
             Ok(answer) => Ok(answer),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(format!("broker {id} hangs up, as those of earlier releases do"))
+                Err(format!("broker {id} closed the connection; it may run a release without lag metrics"))
             }
-            Err(error) => Err(format!("broker {id} does not answer: {error}")),
+            Err(error) => Err(format!("the request to broker {id} failed: {error}")),
         }
     }
 

@@ -1,4 +1,5 @@
-//! What a request asks for: its path names namespace and metric, its label selector the group. Pure.
+//! Parses external metrics requests. The path has the namespace and the metric, and the label selector has
+//! the group.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +8,17 @@ use milena_internal::lag::GroupName;
 
 use super::{GROUP, Refusal, VERSION};
 
-/// What a selector may name.
+/// The labels that a selector may use.
 const LABELS: [&str; 6] = ["group", "group-sha256", "cluster", "cluster-namespace", "topic", "uncommitted"];
-/// Fewer digits of a hash might fit two groups. A label's value has room for 63.
+/// Minimum length of a group hash, to avoid collisions. A label value has at most 63 characters.
 const MIN_HASH_DIGITS: usize = 16;
 
-/// What is measured.
+/// A supported metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
-    /// The records that a group has not read.
+    /// The number of records that a group has not consumed.
     Records,
-    /// The age of the oldest of them.
+    /// The age of the oldest unconsumed record.
     Seconds,
 }
 
@@ -32,16 +33,16 @@ impl Metric {
     }
 }
 
-/// What a path leads to.
+/// The endpoint that a path refers to.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Route<'a> {
-    /// A description of the API's kinds, which the API server asks for again and again until it has one.
+    /// The OpenAPI document, which the API server keeps requesting until it gets one.
     OpenApi,
     /// The versions of the API.
     Group,
-    /// The metrics that there are.
+    /// The list of metrics.
     Resources,
-    /// One of them.
+    /// One metric in a namespace.
     Metric { namespace: &'a str, metric: Metric },
 }
 
@@ -62,29 +63,32 @@ impl<'a> Route<'a> {
         };
         route.ok_or_else(|| {
             let names = Metric::ALL.map(Metric::name).join(" and ");
-            Refusal::new(StatusCode::NOT_FOUND, format!("Milena serves the metrics {names}, in namespaces"))
+            Refusal::new(
+                StatusCode::NOT_FOUND,
+                format!("not found: Milena only serves the namespaced metrics {names}"),
+            )
         })
     }
 }
 
-/// Whose lag is asked for.
+/// A parsed label selector.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Query {
     pub group: GroupName,
-    /// None: the only one in its namespace.
+    /// None selects the only cluster in the namespace.
     pub cluster: Option<String>,
-    /// None: that of the request.
+    /// None selects the namespace of the request.
     pub cluster_namespace: Option<String>,
-    /// None: all that the group reads.
+    /// None selects all topics that the group consumes.
     pub topic: Option<String>,
-    /// Whether a partition without a committed offset counts with all its records, or with none.
+    /// Whether all records of a partition without a committed offset count as lag, instead of none.
     pub counts_uncommitted: bool,
-    /// The selector.
+    /// All labels of the selector.
     pub labels: BTreeMap<String, String>,
 }
 
 impl Query {
-    /// What the query of a URL says.
+    /// Parses a URL query string.
     pub fn parse(query: &str) -> Result<Self, Refusal> {
         let selector = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "labelSelector");
         Self::of_selector(&selector.unwrap_or_default().1)
@@ -95,16 +99,16 @@ impl Query {
         let mut labels = BTreeMap::new();
         for term in selector.split(',').map(str::trim).filter(|term| !term.is_empty()) {
             let (name, value) = equation(term).ok_or_else(|| {
-                format!("the selector takes matchLabels alone, as in group=billing, and not {term:.100}")
+                format!("the selector only supports matchLabels, such as group=billing, not {term:.100}")
             })?;
             if !LABELS.contains(&name) {
                 return Err(format!(
-                    "the selector has no label {name:.100}; there are {}",
+                    "unknown selector label {name:.100}; the supported labels are {}",
                     LABELS.join(", ")
                 ));
             }
             if labels.insert(name.to_owned(), value.to_owned()).is_some() {
-                return Err(format!("the selector names {name} twice"));
+                return Err(format!("the selector has the label {name} twice"));
             }
         }
         let label = |name: &str| labels.get(name).cloned();
@@ -115,34 +119,36 @@ impl Query {
             (None, Some(hash)) if is_hash(&hash) => GroupName::Sha256(hash.to_ascii_lowercase()),
             (None, Some(_)) => {
                 return Err(format!(
-                    "group-sha256 is the first {MIN_HASH_DIGITS} or more digits of the SHA-256 of a group's id"
+                    "group-sha256 must be the first {MIN_HASH_DIGITS} or more hex digits of the SHA-256 of \
+                     the group id"
                 ));
             }
             _ => {
                 return Err(
-                    "the selector has to name one group, by the label group or by group-sha256".to_owned()
+                    "the selector must specify exactly one group, with the label group or group-sha256"
+                        .to_owned(),
                 );
             }
         };
         let counts_uncommitted = match label("uncommitted").as_deref() {
             None | Some("latest") => false,
             Some("earliest") => true,
-            Some(other) => return Err(format!("uncommitted is earliest or latest, and not {other:.100}")),
+            Some(other) => return Err(format!("uncommitted must be earliest or latest, not {other:.100}")),
         };
         let (cluster, cluster_namespace, topic) =
             (label("cluster"), label("cluster-namespace"), label("topic"));
-        // It becomes part of a path at the API server.
+        // Validate the name, because it becomes part of an API path.
         if cluster_namespace
             .as_ref()
             .is_some_and(|name| name.contains(|it: char| !it.is_ascii_alphanumeric() && it != '-'))
         {
-            return Err("cluster-namespace is no name of a namespace".to_owned());
+            return Err("cluster-namespace is not a valid namespace name".to_owned());
         }
         Ok(Self { group, cluster, cluster_namespace, topic, counts_uncommitted, labels })
     }
 }
 
-/// Name and value of `a=b`, `a==b` or `a in (b)`.
+/// Parses `a=b`, `a==b` or `a in (b)` into a name and a value.
 fn equation(term: &str) -> Option<(&str, &str)> {
     let in_list = || term.strip_suffix(')')?.split_once(" in (");
     let (name, value) = term.split_once("==").or_else(|| term.split_once('=')).or_else(in_list)?;
@@ -196,10 +202,10 @@ mod tests {
             ("group!=a", "matchLabels"),
             ("group in (a,b)", "matchLabels"),
             ("group notin (a)", "matchLabels"),
-            ("group=a,topics=b", "no label topics"),
+            ("group=a,topics=b", "unknown selector label topics"),
             ("group-sha256=abc", "16 or more"),
             ("group=a,uncommitted=yes", "earliest or latest"),
-            ("group=a,cluster-namespace=../x", "no name"),
+            ("group=a,cluster-namespace=../x", "not a valid namespace name"),
         ] {
             let why = Query::of_selector(selector).unwrap_err();
             assert!(why.contains(cause), "{selector}: {why}");

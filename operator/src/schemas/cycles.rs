@@ -1,11 +1,13 @@
-//! References to the latest version that lead back to their own subject. Each new version would make another, without end. Pure.
+//! Detects cycles of references to the latest version. In such a cycle, each new version would trigger
+//! another forever.
 
 use std::collections::{HashMap, HashSet};
 
 use milena_controller::schemas::Outcome;
 use milena_crds::KafkaSchema;
 
-/// The objects that are part of such a cycle, each with its refusal. No two of `objects` have one subject.
+/// Returns the schemas that are part of a cycle, each with its rejection. `objects` must have distinct
+/// subjects.
 pub fn refuse<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)> {
     let by_subject: HashMap<String, &KafkaSchema> = objects.iter().map(|one| (one.subject(), *one)).collect();
     let follows = |one: &'a KafkaSchema| one.spec.references.iter().filter(|used| used.version.is_none());
@@ -25,7 +27,8 @@ pub fn refuse<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, Outcome)
         let subject = object.subject();
         let name = &follows(object).find(|used| leads_to(&used.subject, &subject))?.name;
         let message = format!(
-            "spec.references[{name}] leads back to the subject {subject}, so each version would make another: give it a version"
+            "spec.references[{name}] forms a cycle with the subject {subject}, so each new version would \
+             trigger another: set a version in the reference"
         );
         Some((*object, Outcome::refused("ReferenceCycle", message)))
     };

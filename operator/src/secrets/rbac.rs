@@ -1,5 +1,6 @@
-//! The right to Secrets. An operator for all namespaces is installed without it: in a namespace with a KafkaCluster it gives itself the
-//! ClusterRole that the chart made for that, by a RoleBinding that goes with the last of the cluster's objects.
+//! Grants the operator access to Secrets per namespace. A cluster-wide operator is installed without that
+//! access. In each namespace with a KafkaCluster, it binds itself to the ClusterRole that the chart provides.
+//! The RoleBinding is garbage collected with the last of the cluster's objects.
 
 use std::time::Duration;
 
@@ -18,16 +19,17 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
 
-/// A new right counts a moment later: it is looked so often whether it does, with this pause.
+/// Number of checks whether a new RoleBinding is in effect, which takes a moment.
 const NEW_RIGHT_CHECKS: u32 = 40;
 const NEW_RIGHT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Waits between two looks whether another replica has obtained it.
+/// Back-off between checks whether another replica has obtained access.
 const MISSING_RIGHT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_secs(15))
     .without_max_times();
 
-/// Obtains the right for a KafkaCluster, unless it is there. Where the operator may not, what it does with Secrets is refused, and says so.
+/// Obtains access to Secrets in a cluster's namespace if necessary. If that is forbidden, later requests for
+/// Secrets fail and report the problem.
 pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     let namespace = &cluster.namespace;
     if is_there(&context.client, namespace).await? {
@@ -38,10 +40,12 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     let (name, api) = (name_of(cluster), Api::<RoleBinding>::namespaced(context.client.clone(), namespace));
     delete_if_of_another_installation(&api, &name, &binding.role_ref).await?;
     match within(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&binding))).await {
-        Ok(_) => tracing::info!(namespace, name, "the operator may read the Secrets of this namespace"),
-        // It may not, or the chart of an earlier version made no such role.
+        Ok(_) => {
+            tracing::info!(namespace, name, "granted the operator access to the Secrets of this namespace")
+        }
+        // The binding is forbidden, or an earlier chart version did not create the ClusterRole.
         Err(error @ (Error::Refused(_) | Error::NotFound)) => {
-            tracing::warn!(namespace, %error, "the operator may not read Secrets, nor let itself do it");
+            tracing::warn!(namespace, %error, "no permission to read Secrets in this namespace, or to grant that permission");
             return Ok(());
         }
         Err(error) => return Err(error),
@@ -55,7 +59,8 @@ pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     Ok(())
 }
 
-/// A binding that was restored may name the role of an operator that was installed under another name, and a role cannot be changed.
+/// Deletes a restored binding that refers to the role of a differently named installation, because `roleRef`
+/// is immutable.
 async fn delete_if_of_another_installation(
     api: &Api<RoleBinding>,
     name: &str,
@@ -76,8 +81,9 @@ async fn delete_if_of_another_installation(
     }
 }
 
-/// Has the right last as long as a second owner, the copies of the cluster's objects: the operator reads and deletes those after
-/// the KafkaCluster is gone. Each cluster has its own binding, so none loses the right with a neighbour.
+/// Adds the backup Secret as a second owner of the binding, because the operator must read and delete the
+/// backup Secrets after the KafkaCluster is gone. Each cluster has its own binding, so deleting one cluster
+/// does not affect another.
 pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
     if matches!(context.scope, Scope::Only(_)) {
         return Ok(());
@@ -85,16 +91,16 @@ pub async fn extend_to(context: &Context, copies: &Owner) -> Result<(), Error> {
     context.may_write()?;
     let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
     let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
-    // Under the name of another manager this owner stands beside the first.
+    // Use a different field manager, so that this owner is added and does not replace the first.
     let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
     match within(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
-        // Roles that were made by other means grant the right themselves.
+        // Without the chart's ClusterRole, other roles grant the access.
         Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Waits until the right is there, whoever has obtained it.
+/// Waits until the operator has access, regardless of which replica obtained it.
 pub async fn wait_until_granted(client: &Client, namespace: &str) {
     let mut waits = MISSING_RIGHT_WAITS.build();
     while !matches!(is_there(client, namespace).await, Ok(true)) {
@@ -119,12 +125,13 @@ fn name_of(cluster: &Owner) -> String {
     format!("{}-operator-secrets", cluster.cluster)
 }
 
-/// The ClusterRole that the chart makes for an operator with that ServiceAccount.
+/// Returns the name of the ClusterRole that the chart creates for this ServiceAccount.
 fn role_of(namespace: &str, account: &str) -> String {
     format!("{namespace}-{account}-secrets")
 }
 
-/// The binding; none where the operator is no ServiceAccount: the chart calls the role after that.
+/// Builds the RoleBinding. Returns None if the operator does not run as a ServiceAccount, because the role is
+/// named after it.
 async fn binding(client: &Client, cluster: &Owner) -> Result<Option<RoleBinding>, Error> {
     let review = SelfSubjectReview::default();
     let answer = within(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;

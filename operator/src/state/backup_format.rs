@@ -1,4 +1,5 @@
-//! An object as it is kept: all that its user said, and which topic or user it is. Pure.
+//! Serializes resources for the backup Secrets: everything that the user specified, plus the identity of the
+//! topic or user.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +11,25 @@ use serde_json::{Value, json};
 
 use crate::hash::fnv1a;
 
-/// Requests that are carried out once: an object that is made again does not ask once more.
+/// Annotations with one-time requests. They are omitted, so that a re-created resource does not repeat them.
 const REQUESTS: [&str; 5] =
     [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN, names::RESTORED, names::REPLACE_BROKERS];
-/// Longest key in a Secret.
+/// Maximum length of a Secret key.
 const LONGEST_KEY: usize = 253;
 
-/// The key of a copy.
+/// Returns the Secret key for a resource.
 pub fn key(plural: &str, name: &str) -> String {
     let key = format!("{plural}.{name}");
     if key.len() <= LONGEST_KEY { key } else { format!("{plural}.{:016x}", fnv1a(name.as_bytes())) }
 }
 
-/// A KafkaCluster.
+/// Serializes a KafkaCluster.
 pub fn of_cluster(cluster: &KafkaCluster) -> String {
     text(cluster, &cluster.spec, &BTreeMap::new(), cluster.carried_out())
 }
 
-/// A KafkaTopic with the id of its records. What the topic could not follow of a change is left out: it is what it was.
+/// Serializes a KafkaTopic with its topic id. Spec changes that could not be applied are replaced by the
+/// actual values.
 pub fn of_topic(topic: &KafkaTopic) -> String {
     let mut spec = topic.spec.clone();
     topic.cluster_name().clone_into(&mut spec.cluster);
@@ -43,7 +45,7 @@ pub fn of_topic(topic: &KafkaTopic) -> String {
     text(topic, &spec, &id.into_iter().collect(), topic.carried_out())
 }
 
-/// A KafkaUser.
+/// Serializes a KafkaUser.
 pub fn of_user(user: &KafkaUser) -> String {
     let mut spec = user.spec.clone();
     if user.not_followed().is_some() {

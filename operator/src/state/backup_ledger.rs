@@ -1,4 +1,5 @@
-//! What is kept where, what is still to be written, and which objects are to outlive their definitions. Pure.
+//! Tracks the content of the backup Secrets, the pending writes, and the objects that must survive a CRD
+//! deletion. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,28 +12,29 @@ use crate::hash::fnv1a;
 use crate::ownership::{is_given_by_operator, is_optional_part};
 use crate::secrets::Component;
 
-/// A Secret takes no further copy beyond so many bytes: each change writes all of it.
+/// Size in bytes above which a Secret gets no new entries, because every change rewrites the whole Secret.
 const FULL: usize = 128 * 1024;
 
-/// Copies by key: new texts, or none for those that go.
+/// Pending changes by key: the new content, or None to remove the entry.
 pub type Changes = BTreeMap<String, Option<String>>;
 
-/// Plural of the kind, and name.
+/// The plural resource name and the name of an object.
 pub type Name = (String, String);
 
-/// The copies of one cluster's objects.
+/// The state of one cluster's backup Secrets.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// This replica writes them: before, nothing is noted.
+    /// Whether this replica writes the Secrets. Changes are not tracked otherwise.
     is_open: bool,
     kept: BTreeMap<String, Kept>,
     due: Changes,
-    /// Keys that a watch has shown between [`Ledger::open`] and [`Ledger::note_listed`]: the list may be older.
+    /// Keys that a watch delivered between [`Ledger::open`] and [`Ledger::note_listed`]. The list may be
+    /// older.
     watched: Option<BTreeSet<String>>,
     owned: BTreeMap<Name, Owned>,
-    /// There may be something to do.
+    /// Whether there may be work to do.
     pub has_news: bool,
-    /// This process has seen the KafkaCluster, and has not dropped its copies since.
+    /// Whether this process has seen the KafkaCluster and has not deleted its backup Secrets since.
     pub had_cluster: bool,
 }
 
@@ -40,38 +42,39 @@ pub struct Ledger {
 struct Kept {
     /// Number of the Secret.
     secret: u32,
-    /// None while a write is under way or has failed: what stands there is not known.
+    /// Hash of the stored content. None while a write is in flight or after it failed.
     hash: Option<u64>,
     bytes: usize,
 }
 
-/// An object that others made for the cluster or for one of its users.
+/// An object that was created for the cluster or one of its users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owned {
-    /// With what it goes.
+    /// Which owners it should have.
     pub part: Part,
-    /// The uids of its owners.
+    /// The UIDs of its owners.
     pub owners: Vec<String>,
 }
 
-/// With what an object goes.
+/// The owners that an object should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// With the KafkaCluster and its copies.
+    /// The KafkaCluster and the first backup Secret.
     Ordinary,
-    /// The authority and the credentials: the same where the volumes go, else with nothing.
+    /// For the CA and credentials: the same owners if the volumes are deleted with the cluster, and otherwise
+    /// none.
     Lasting,
-    /// The object that names the members: with the KafkaCluster alone.
+    /// For the membership object: only the KafkaCluster.
     Members,
-    /// What a KafkaUser logs in with: with that one.
+    /// For a user's Secret: the KafkaUser.
     Users,
 }
 
 impl Owned {
-    /// None where it is not known to be the cluster's.
+    /// Returns None if the object does not clearly belong to the cluster.
     fn of(plural: &str, metadata: &ObjectMeta) -> Option<Self> {
         let owners = metadata.owner_references.as_deref().unwrap_or_default();
-        // Kubernetes copies the labels of a Service to its own EndpointSlices, which stay that Service's.
+        // Kubernetes copies a Service's labels to its EndpointSlices, which must stay owned by the Service.
         let is_anothers = owners.iter().any(|one| one.controller == Some(true) && !is_given_by_operator(one));
         if is_anothers || !owners.iter().any(is_given_by_operator) && !is_optional_part(plural, metadata) {
             return None;
@@ -89,7 +92,7 @@ impl Owned {
 }
 
 impl Ledger {
-    /// From now on this replica writes; these copies are there, each in the Secret of that number.
+    /// Starts tracking changes. `there` has the Secret number, key and content of each existing entry.
     pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
         let kept = |(secret, key, text): (u32, String, String)| {
             (key, Kept { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
@@ -98,18 +101,18 @@ impl Ledger {
         self.watched = Some(BTreeSet::new());
     }
 
-    /// Another replica writes, or there is nothing to write to.
+    /// Stops tracking changes, because another replica is the leader or the Secrets are gone.
     pub fn close(&mut self) {
         (self.is_open, self.kept, self.due) = (false, BTreeMap::new(), Changes::new());
         self.watched = None;
     }
 
-    /// Whether this replica writes.
+    /// Returns whether this replica writes the Secrets.
     pub fn is_open(&self) -> bool {
         self.is_open
     }
 
-    /// An object as it is; no text where it is gone.
+    /// Records a resource's current content, or None if it was deleted.
     pub fn note(&mut self, key: String, text: Option<String>) {
         if !self.is_open {
             return;
@@ -126,8 +129,8 @@ impl Ledger {
         }
     }
 
-    /// All objects but `unlisted`, as a list has shown them since the opening; copies of others go. What a watch has shown
-    /// meanwhile stays.
+    /// Records the result of a list that started after [`Ledger::open`]. Entries that are not in the list are
+    /// removed, except for `unlisted`. Changes that a watch delivered in the meantime take precedence.
     pub fn note_listed(&mut self, mut listed: Changes, unlisted: &str) {
         let watched = self.watched.take().unwrap_or_default();
         for key in self.kept.keys().filter(|key| *key != unlisted) {
@@ -138,12 +141,13 @@ impl Ledger {
         }
     }
 
-    /// Whether something is to be written.
+    /// Returns whether any write is pending.
     pub fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// What is to be written now, by Secret. A copy stays where it is, and a new one goes where there is room.
+    /// Takes the pending changes, grouped by Secret. An existing entry stays in its Secret, and a new entry
+    /// goes to the first Secret with free space.
     pub fn take(&mut self) -> BTreeMap<u32, Changes> {
         let mut bytes: BTreeMap<u32, usize> = BTreeMap::new();
         for kept in self.kept.values() {
@@ -164,7 +168,7 @@ impl Ledger {
         writes
     }
 
-    /// That was written.
+    /// Records a successful write.
     pub fn wrote(&mut self, secret: u32, changes: Changes) {
         for (key, text) in changes {
             if self.due.get(&key) == Some(&text) {
@@ -180,14 +184,14 @@ impl Ledger {
         }
     }
 
-    /// That could not be written: it is tried again, where nothing newer has come since.
+    /// Queues the changes of a failed write again, unless newer changes are pending.
     pub fn failed(&mut self, changes: Changes) {
         for (key, text) in changes {
             self.due.entry(key).or_insert(text);
         }
     }
 
-    /// An object that belongs to the cluster or to a user, as it is; nothing where it is gone.
+    /// Records the current metadata of an object of the cluster or a user, or None if it was deleted.
     pub fn see(&mut self, plural: &str, name: &str, metadata: Option<&ObjectMeta>) {
         let key = (plural.to_owned(), name.to_owned());
         let owned = metadata.and_then(|metadata| Owned::of(plural, metadata));
@@ -201,34 +205,34 @@ impl Ledger {
         }
     }
 
-    /// Whether the object of that uid is an owner of a StatefulSet.
+    /// Returns whether the object with this UID owns a StatefulSet.
     pub fn owns_brokers(&self, uid: &str) -> bool {
         let mut sets = self.owned.iter().filter(|((plural, _), _)| plural == "statefulsets");
         sets.any(|(_, set)| set.owners.iter().any(|owner| owner == uid))
     }
 
-    /// All of those.
+    /// Iterates over the tracked objects.
     pub fn owned(&self) -> impl Iterator<Item = (&Name, &Owned)> {
         self.owned.iter()
     }
 }
 
 impl State {
-    /// Notes a KafkaTopic, or that it is gone.
+    /// Records a KafkaTopic or its deletion.
     pub fn copy_topic(&mut self, name: &str, topic: Option<&KafkaTopic>) {
         if self.copies.is_open() {
             self.copies.note(backup_format::key("kafkatopics", name), topic.map(backup_format::of_topic));
         }
     }
 
-    /// Notes a KafkaUser, or that it is gone.
+    /// Records a KafkaUser or its deletion.
     pub fn copy_user(&mut self, name: &str, user: Option<&KafkaUser>) {
         if self.copies.is_open() {
             self.copies.note(backup_format::key("kafkausers", name), user.map(backup_format::of_user));
         }
     }
 
-    /// Notes the KafkaCluster.
+    /// Records the KafkaCluster.
     pub fn copy_cluster(&mut self, cluster: &KafkaCluster) {
         self.copies.had_cluster = true;
         if self.copies.is_open() {
@@ -273,7 +277,7 @@ mod tests {
         ledger.note_listed(Changes::new(), "cluster");
         let writes = ledger.take();
         assert_eq!(writes[&0], changes(&[("b", Some("1")), ("gone", None)]));
-        assert_eq!(writes[&1], changes(&[("a", Some("2"))]), "it stays where it is");
+        assert_eq!(writes[&1], changes(&[("a", Some("2"))]), "it stays in the same Secret");
         ledger.failed(writes[&0].clone());
         ledger.wrote(1, writes[&1].clone());
         assert_eq!(ledger.take(), [(0, writes[&0].clone())].into());

@@ -12,7 +12,7 @@ use milena_crds::{KafkaCluster, names};
 
 use super::State;
 
-/// The objects of one cluster as they were last seen.
+/// The last seen metadata of one cluster's KafkaPartitions objects.
 #[derive(Debug, Default)]
 pub struct Objects {
     known: BTreeMap<u32, Known>,
@@ -21,33 +21,34 @@ pub struct Objects {
 #[derive(Debug)]
 struct Known {
     version: String,
-    /// The KafkaCluster with which the object goes.
+    /// UID of the owning KafkaCluster.
     owner: Option<String>,
     uid: Option<String>,
-    /// The uid that it notes as its own, by which a copy of it is told.
+    /// The UID that the object records as its own. A mismatch identifies a restored copy.
     noted_uid: Option<String>,
     is_copy: bool,
     cluster_id: Option<String>,
 }
 
 impl Objects {
-    /// How many there are.
+    /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// The resourceVersion of an object as it was last seen.
+    /// Returns the last seen resourceVersion of an object.
     pub fn version(&self, chunk: u32) -> Option<String> {
         self.known.get(&chunk).map(|known| known.version.clone())
     }
 }
 
-/// The resourceVersions that the writes of a plan are to be tested against, in their order.
+/// The resourceVersion preconditions of a plan's writes, in the same order.
 pub type Versions = Vec<Option<String>>;
 
 impl State {
-    /// What to write now, and the versions of the objects that it was decided on. They are taken here: what a watch
-    /// brings before the write has a newer version, over which an old decision must not be written (rule 1).
+    /// Returns the next plan and the object versions that it is based on. They are captured together, because
+    /// a watch may deliver a newer version before the write, which an old decision must not overwrite (rule
+    /// 1).
     pub fn plan(&mut self, now: Timestamp) -> (Plan, Versions) {
         let mut plan = self.controller.plan(now);
         for chunk in self.chunks_with_old_metadata() {
@@ -61,14 +62,16 @@ impl State {
         (plan, versions)
     }
 
-    /// The cluster id: the one that the KafkaCluster names, else that of the partitions which an earlier one left, else its own.
+    /// Returns the cluster id: from the KafkaCluster's annotation, else from the partitions that an earlier
+    /// cluster left, else the KafkaCluster's default id.
     pub fn cluster_id(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
         let left = || self.objects.known.values().find_map(|known| known.cluster_id.clone());
         named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
     }
 
-    /// Objects that are to be written for their metadata alone: new ones, copies, and those with other owners than the volumes.
+    /// Returns the objects whose metadata must be updated: new objects, restored copies, and objects with a
+    /// wrong owner or cluster id.
     fn chunks_with_old_metadata(&self) -> Vec<u32> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let (owner, id) =
@@ -78,7 +81,7 @@ impl State {
         self.objects.known.iter().filter(|(_, known)| is_old(known)).map(|(chunk, _)| *chunk).collect()
     }
 
-    /// The annotations of an object that is written.
+    /// Returns the annotations for an object that is being written.
     pub fn annotations_of(&self, write: &ChunkWrite) -> BTreeMap<String, String> {
         let known = self.objects.known.get(&write.chunk).filter(|_| !write.create);
         let all = [
@@ -88,14 +91,14 @@ impl State {
         all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 
-    /// A KafkaPartitions object as an answer shows it.
+    /// Stores a KafkaPartitions object from a response, unless it was deleted since.
     pub fn take_chunk_answer(&mut self, answer: KafkaPartitions) {
         if !self.is_deleted_since(&answer.metadata) {
             self.apply_chunk(answer);
         }
     }
 
-    /// A KafkaPartitions object as it is; one that is older than what is known is passed over.
+    /// Stores a KafkaPartitions object, unless a newer version is cached.
     pub fn apply_chunk(&mut self, mut object: KafkaPartitions) {
         let Some(chunk) = names::chunk_of_object(&object.spec.cluster, &object.name_any()) else { return };
         object.hold_if_copy();
@@ -118,7 +121,7 @@ impl State {
         self.controller.apply_chunk(chunk, object.spec);
     }
 
-    /// A KafkaPartitions object that is gone, or missing.
+    /// Removes a deleted or missing KafkaPartitions object.
     pub fn remove_chunk(&mut self, cluster: &str, name: &str, version: Option<&str>) {
         let Some(chunk) = names::chunk_of_object(cluster, name) else { return };
         let newer = |last: &Known| version.is_some_and(|gone| number(gone) < number(&last.version));
@@ -129,14 +132,15 @@ impl State {
         self.controller.remove_chunk(chunk);
     }
 
-    /// The KafkaCluster is there, has changed, or is gone.
+    /// Stores the KafkaCluster, or None if it was deleted.
     pub fn set_cluster(&mut self, cluster: Option<Arc<KafkaCluster>>) {
         self.cluster = cluster;
         let known = &self.objects.known;
         let foreign: Vec<u32> =
             known.iter().filter(|(_, known)| self.is_foreign(known)).map(|(id, _)| *id).collect();
         if !foreign.is_empty() {
-            // The cluster was made anew before all of the former one was gone: its partitions went with it.
+            // The cluster was re-created before the old one was fully deleted. The old partitions go with the
+            // old cluster.
             self.controller.apply_cluster(None);
             for chunk in foreign {
                 self.objects.known.remove(&chunk);
@@ -146,7 +150,8 @@ impl State {
         self.controller.apply_cluster(self.cluster.as_deref().map(Cluster::from));
     }
 
-    /// Whether an object belongs to an earlier cluster of the same name, and is about to go after it.
+    /// Returns whether an object belongs to an earlier cluster of the same name, and is about to be garbage
+    /// collected.
     fn is_foreign(&self, known: &Known) -> bool {
         let uid = self.cluster.as_ref().and_then(|cluster| cluster.uid());
         !known.is_copy && known.owner.is_some() && uid.is_some() && known.owner != uid
@@ -157,7 +162,7 @@ fn owner_of(object: &KafkaPartitions) -> Option<String> {
     object.owner_references().iter().find(|owner| owner.kind == "KafkaCluster").map(|owner| owner.uid.clone())
 }
 
-/// Versions of one object are in the order of their numbers.
+/// Parses a resourceVersion. Versions of one object increase numerically.
 fn number(version: &str) -> u64 {
     version.parse().unwrap_or_default()
 }

@@ -3,67 +3,66 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_controller::{BalanceStatus, Evictable};
-use milena_crds::cluster::MissingTopic;
-use milena_crds::restore::Declared;
+use milena_crds::{cluster::MissingTopic, restore::Declared};
 
 use super::State;
 
-/// What the partitions' task knows that the status of the cluster tells.
+/// The state of topics, partitions and brokers that the cluster status reports.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Summary {
-    /// Topics of the cluster.
+    /// Number of topics.
     pub topics: i32,
-    /// Partitions of those.
+    /// Number of partitions.
     pub partitions: i32,
     /// Partitions without a leader.
     pub offline: i32,
-    /// Partitions of which some replica is not in sync.
+    /// Partitions with an out-of-sync replica.
     pub under_replicated: i32,
     /// Topics that were found missing.
     pub missing: Vec<MissingTopic>,
     /// Brokers that hold a replica.
     pub brokers_in_use: BTreeSet<i32>,
-    /// Brokers that cannot serve some of their partitions, with how many that are, where that can be told.
+    /// Brokers that cannot serve some of their partitions, with the number of those partitions if known.
     pub troubled: BTreeMap<i32, Option<usize>>,
-    /// Partitions that are held since etcd was restored.
+    /// Partitions that are on hold after an etcd restore.
     pub held: i32,
-    /// Brokers that are waited for there.
+    /// Brokers that those partitions wait for.
     pub awaited: BTreeSet<i32>,
-    /// A restore of etcd is declared.
+    /// Whether the annotation declares an etcd restore.
     pub declared: bool,
-    /// Partitions that move.
+    /// Partitions that are being reassigned.
     pub moving: i32,
-    /// Replicas that are still to leave a broker, or to go to one that joins.
+    /// Replicas that are queued to move off a broker or onto a new broker.
     pub to_move: i32,
-    /// Brokers that have had their share of partitions.
+    /// Brokers that have received their share of partitions.
     pub settled: BTreeSet<i32>,
-    /// Bytes that replicas which are being added lack.
+    /// Bytes that new replicas still have to copy.
     pub bytes: i64,
-    /// Partitions that have moved since moves began.
+    /// Partitions that have moved since the reassignments started.
     pub moved: i32,
-    /// How many brokers are to have partitions.
+    /// Number of brokers that may hold partitions.
     pub staying: i32,
-    /// By broker that is to be emptied, although it is to run: how many replicas it has.
+    /// Number of replicas on each broker that is being drained but keeps running.
     pub emptying: BTreeMap<i32, i32>,
-    /// Brokers that are to take what leaves others, and are away.
+    /// Brokers that should receive replicas but are down.
     pub away: BTreeSet<i32>,
-    /// Topics that keep brokers from leaving: they have more replicas than there are brokers left.
+    /// Topics that block draining, because they have more replicas than there are remaining brokers.
     pub stuck: Vec<String>,
-    /// Topics that keep brokers from leaving: they are paused.
+    /// Topics that block draining, because they are paused.
     pub left_alone: Vec<String>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
-    /// How the balance by load stands; none where there are no brokers to compare.
+    /// The state of load balancing. None if there are no brokers to compare.
     pub balance: Option<BalanceStatus>,
-    /// The version that every broker runs, if it is one.
+    /// The Milena version, if all brokers run the same version.
     pub version: Option<String>,
-    /// Brokers and the operator know each other by what nobody else may write.
+    /// Whether the operator and all brokers are registered in the membership object.
     pub has_all_members: bool,
-    /// What brokers say of their bucket.
+    /// The object storage status that each broker reports.
     pub object_storage: BTreeMap<i32, String>,
 }
 
-/// What the cluster's status tells of topics, partitions and brokers.
+/// Computes the summary from the cached state.
 pub fn summarize(state: &State) -> Summary {
     let summary = state.controller.summary();
     let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
@@ -82,7 +81,7 @@ pub fn summarize(state: &State) -> Summary {
         declared: Declared::of(annotations).is_some(),
         moving: size(summary.moving),
         to_move: size(summary.to_move),
-        // What a Lease says may be older than that nothing moves any more.
+        // A Lease may still report bytes after the last reassignment has finished.
         bytes: if summary.moving > 0 { state.brokers.bytes_to_send() } else { 0 },
         moved: size(summary.moved),
         settled: summary.settled,

@@ -1,4 +1,4 @@
-//! What is known of clusters, as watches bring it.
+//! Tests of the cached cluster state.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -47,14 +47,14 @@ fn a_cluster_is_known_as_long_as_anything_speaks_of_it() {
     let handle = known(&clusters).unwrap();
     assert!(handle.state().cluster.is_none());
     clusters.cluster(Change::Applied(cluster()));
-    assert!(handle.state().cluster.is_some(), "it is the same one");
+    assert!(handle.state().cluster.is_some(), "the handle is reused");
     assert_eq!(begun.load(Ordering::SeqCst), 1);
     clusters.cluster(Change::Deleted(cluster()));
     assert!(!handle.is_closed(), "its topic is left");
     clusters.topic(Change::Deleted(topic("early", 2)));
     assert!(handle.is_closed() && known(&clusters).is_none());
     clusters.cluster(Change::Applied(cluster()));
-    assert_eq!(begun.load(Ordering::SeqCst), 2, "under its name another one begins");
+    assert_eq!(begun.load(Ordering::SeqCst), 2, "a new cluster starts under the same name");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn an_older_version_of_partitions_is_passed_over() {
     let version = || known(&clusters).unwrap().state().objects.version(0);
     assert_eq!(version().as_deref(), Some("7"));
     clusters.chunk(Change::Deleted(chunk(6)));
-    assert_eq!(version().as_deref(), Some("7"), "what was made anew since is not gone");
+    assert_eq!(version().as_deref(), Some("7"), "a late deletion does not remove a newer object");
     clusters.chunk(Change::Deleted(chunk(8)));
     assert_eq!(version(), None);
 }
@@ -93,10 +93,10 @@ fn a_write_is_tested_against_the_version_that_was_decided_on() {
     clusters.topic(Change::Deleted(topic("sample", 2)));
     let handle = known(&clusters).unwrap();
     let (plan, versions) = handle.state().plan("2026-01-01T00:00:00Z".parse().unwrap());
-    // Before the plan is carried out, the leader's change of the ISR is seen.
+    // The watch delivers the leader's ISR change before the plan is written.
     clusters.chunk(Change::Applied(chunk(9, "0.9f2c41d7-0")));
     assert_eq!(plan.chunks.len(), 1);
-    assert_eq!(versions, [Some("7".to_owned())], "over version 9 it would take the change back");
+    assert_eq!(versions, [Some("7".to_owned())], "a write over version 9 would revert the change");
     assert_eq!(handle.state().objects.version(0).as_deref(), Some("9"));
 }
 
@@ -132,7 +132,8 @@ fn records_of_a_topic_that_went_with_its_cluster_wait_for_a_restore() {
             clusters.cluster(Change::Deleted(cluster()));
             clusters.topic(Change::Deleted(topic("sample", 2)));
         } else {
-            // A namespace goes in any order, and partitions come back before their topics.
+            // A namespace's objects are deleted in any order, and partitions are restored before their
+            // topics.
             clusters.topic(Change::Deleted(topic("sample", 2)));
             clusters.cluster(Change::Deleted(cluster()));
             clusters.chunk(Change::Deleted(chunk(4)));
@@ -146,14 +147,14 @@ fn records_of_a_topic_that_went_with_its_cluster_wait_for_a_restore() {
     }
 }
 
-/// The same object after another write.
+/// Returns the same object at another version.
 fn at<K: Resource + Clone>(object: &K, version: u32) -> K {
     let mut later = object.clone();
     later.meta_mut().resource_version = Some(version.to_string());
     later
 }
 
-/// An answer of version 5 comes after what the watch has shown of an object of version 1.
+/// Delivers a response at version 5 after various watch events for an object that started at version 1.
 fn answers_give_way<K: Resource + Clone>(
     mut first: K,
     show: fn(&Clusters, Change<K>),
@@ -226,5 +227,8 @@ fn a_secret_that_has_only_lost_its_label_is_known_by_an_answer() {
     clusters.secret(Change::Deleted(secret.clone()));
     let handle = known(&clusters).unwrap();
     handle.state().take_secret_answer("bob".to_owned(), Known::of(&secret.metadata));
-    assert!(handle.state().secrets.contains_key("bob"), "or its user's entry would be written without end");
+    assert!(
+        handle.state().secrets.contains_key("bob"),
+        "otherwise the user's entry would be rewritten forever"
+    );
 }

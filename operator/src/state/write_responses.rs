@@ -1,6 +1,7 @@
-//! What the API server answers to a request is known before a watch brings it, so that nothing is written twice.
+//! Stores write responses in the cached state before the watch delivers them, so that no write is repeated.
 //!
-//! The watch may be quicker than the answer, and never brings a change again: what it has shown to be newer or gone stays so.
+//! The watch may be faster than the response and never delivers a change twice. A response therefore never
+//! overrides a newer version or a deletion.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,11 +14,12 @@ use super::{OwnedName, State};
 use crate::secrets::Known;
 use crate::watch::{Change, version_of};
 
-/// More objects of one cluster than are deleted while a request is under way.
+/// Number of deletions to remember. It exceeds the number of a cluster's objects that can be deleted during
+/// one request.
 const MAX_DELETIONS: usize = 1024;
 
-/// The uid and last version of each object that was deleted lately. By these a late answer about a deleted object is told from
-/// the answer about one that the operator has just made: neither is known.
+/// The UID and last version of recently deleted objects. They distinguish a late response for a deleted
+/// object from the response for a new object, because neither is in the cache.
 #[derive(Default)]
 pub(super) struct Deletions(VecDeque<Deletion>);
 
@@ -36,7 +38,8 @@ impl Deletions {
         }
     }
 
-    /// An object that has only lost its label is still there, at the version at which it left the watch.
+    /// Returns whether the object was deleted after `version`. An object that only lost its label still
+    /// exists at the version at which it left the watch.
     fn has_since(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()
@@ -45,20 +48,21 @@ impl Deletions {
 }
 
 impl State {
-    /// Whether an object that the operator makes has been deleted since an answer showed it so.
+    /// Returns whether the object in a response has been deleted since.
     pub fn is_deleted_since(&self, answer: &ObjectMeta) -> bool {
         let known = answer.uid.as_ref().zip(answer.resource_version.as_ref());
         known.is_some_and(|(uid, version)| self.deletions.has_since(uid, version))
     }
 
-    /// The KafkaCluster as a write has left it.
+    /// Stores the response to a KafkaCluster write.
     pub fn take_cluster_answer(&mut self, answer: KafkaCluster) {
         if self.cluster.as_deref().is_some_and(|known| follows(&answer, known)) {
             self.set_cluster(Some(Arc::new(answer)));
         }
     }
 
-    /// The same after a write of its status. Another spec is left to the watch, which may have older ones to bring first.
+    /// Stores the response to a status write. A new spec is left to the watch, which may have to deliver
+    /// older specs first.
     pub fn take_status_answer(&mut self, answer: KafkaCluster) {
         if let Some(known) = &mut self.cluster
             && follows(&answer, known)
@@ -68,14 +72,14 @@ impl State {
         }
     }
 
-    /// A KafkaUser as a write has left it.
+    /// Stores the response to a KafkaUser write.
     pub fn take_user_answer(&mut self, answer: KafkaUser) {
         if self.users.get(&answer.name_any()).is_some_and(|known| follows(&answer, known)) {
             self.apply_user(answer);
         }
     }
 
-    /// One of the cluster's objects, which may be new.
+    /// Stores the response for an owned object, which may be new.
     pub fn take_owned_answer(&mut self, name: OwnedName, answer: DynamicObject) {
         let is_old = self.owned.get(&name).is_some_and(|known| version_of(&**known) > version_of(&answer));
         if !is_old && !self.is_deleted_since(&answer.metadata) {
@@ -83,7 +87,7 @@ impl State {
         }
     }
 
-    /// A Secret, which may be new.
+    /// Stores the response for a Secret, which may be new.
     pub fn take_secret_answer(&mut self, name: String, answer: Known) {
         let is_old = self.secrets.get(&name).is_some_and(|known| known.is_newer_than(&answer.version));
         if !is_old && !self.deletions.has_since(&answer.uid, &answer.version) {
@@ -92,7 +96,7 @@ impl State {
     }
 }
 
-/// Whether an answer is of the object that is known, and no older.
+/// Returns whether a response is for the cached object and is at least as new.
 fn follows<K: Resource>(answer: &K, known: &K) -> bool {
     answer.meta().uid == known.meta().uid && version_of(answer) >= version_of(known)
 }

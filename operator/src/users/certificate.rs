@@ -1,4 +1,4 @@
-//! A user's certificate, signed by the cluster's authority.
+//! Issues user certificates from the cluster CA.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
@@ -12,12 +12,12 @@ use crate::hash::fnv1a;
 use crate::ownership::{Claim, Owner};
 use crate::secrets::{Component, Known, Secrets, Wanted, text};
 
-/// Tells one authority, with the certificates that it has just now, from all others.
+/// Returns a fingerprint of the CA's current certificates.
 pub fn mark(authority: &Authority) -> String {
     format!("{:016x}", fnv1a(authority.certificates().as_bytes()))
 }
 
-/// Makes the Secret with a new certificate and its key, or adopts one that was restored, and answers with it.
+/// Writes a Secret with a new certificate and key, or adopts a restored Secret. Returns its metadata.
 pub async fn make(
     secrets: &Secrets<'_>,
     owner: &Owner,
@@ -54,7 +54,8 @@ pub async fn make(
     }
 }
 
-/// Whether a Secret has what a new one would: an earlier KafkaUser of its name may have been another user.
+/// Returns whether a restored Secret is valid for this user. An earlier KafkaUser of the same name may have
+/// had a different user name.
 fn is_still_good(secret: &Secret, common_name: &str, authority: &Authority) -> bool {
     let shown = text(secret, "user.crt").and_then(|text| judge_authorities(&text).ok()?.into_iter().next());
     has_good_certificate(&Known::of(&secret.metadata), Some(&mark(authority)), unix_time())

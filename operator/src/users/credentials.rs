@@ -1,4 +1,5 @@
-//! The Secret with what passwords are checked against: an entry each, written by the operator and by brokers.
+//! The credentials Secret, which has one entry of password hashes per user. Both the operator and brokers
+//! write it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,15 +17,15 @@ use crate::error::Error;
 use crate::ownership::Owner;
 use crate::secrets::Secrets;
 
-/// What is known of the entries: from which Secret each was made, and not what is in it.
+/// The source of each entry, without its content.
 #[derive(Debug, Default)]
 pub struct Entries {
     version: String,
-    /// None: a broker wrote it.
+    /// The Secret version that each entry was derived from, or None if a broker wrote it.
     made_from: HashMap<String, Option<String>>,
 }
 
-/// Reads them; the Secret is made if there is none.
+/// Reads the entries, and creates the Secret if it does not exist.
 pub async fn load(context: &Context, cluster: &Owner) -> Result<Entries, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let name = names::credentials_secret(&cluster.cluster);
@@ -49,17 +50,18 @@ impl Entries {
         }
     }
 
-    /// The version of the Secret.
+    /// Returns the resourceVersion of the Secret.
     pub fn version(&self) -> &str {
         &self.version
     }
 
-    /// The Secret, with its version, that the entry of a user was made from.
+    /// Returns the name and version of the Secret that a user's entry was derived from.
     pub fn secret_of(&self, user: &str) -> Option<&str> {
         self.made_from.get(&entry_key(user)?)?.as_deref()
     }
 
-    /// Keys of entries that the operator made for users who have no password any more. Those of brokers are none of its business.
+    /// Returns the keys of the operator's entries for users that no longer have a password. Entries written
+    /// by brokers are never stale.
     pub fn stale(&self, users: &[Arc<KafkaUser>]) -> Vec<String> {
         let users = users.iter().filter(|user| has_password(user));
         let wanted: HashSet<String> = users.filter_map(|user| entry_key(&user.user_name())).collect();
@@ -67,7 +69,7 @@ impl Entries {
         made.map(|(key, _)| key).filter(|key| !wanted.contains(*key)).cloned().collect()
     }
 
-    /// Writes entries, all with one change; those without text go.
+    /// Writes all changes in one patch. A value of None removes the entry.
     pub async fn write(
         &mut self,
         context: &Context,
@@ -82,7 +84,8 @@ impl Entries {
             changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
         let name = names::credentials_secret(&cluster.cluster);
         let patch = json!({ "data": data });
-        // The new version is not noted: it may have others' changes, so the Secret is read again when the watch shows it.
+        // Do not record the new version. It may include other writers' changes, so the Secret is read again
+        // when the watch delivers it.
         Secrets::new(context, &cluster.namespace).patch(&name, patch).await?;
         for (key, text) in changes {
             match text {

@@ -1,4 +1,4 @@
-//! What is to be done for a user. Pure.
+//! Decides the next step for a user. Does no I/O.
 
 use kube::ResourceExt as _;
 use milena_crds::KafkaUser;
@@ -7,48 +7,48 @@ use milena_crds::user::UserAuthenticationType;
 
 use crate::secrets::{Component, Known};
 
-/// The longest name that certificates have (X.520).
+/// Maximum length of a certificate's common name (X.520).
 const LONGEST: usize = 64;
 
-/// What is to be done for one user.
+/// The step to take for one user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: what the user logs in with is there, or needs nothing of the operator.
+    /// Nothing to do: the credentials are up to date, or the operator does not manage them.
     Settled,
-    /// The user's Secret is to go, for nothing is to be made any more.
+    /// Delete the user's Secret, because the operator no longer manages its credentials.
     RemoveSecret {
-        /// The Secret's uid.
+        /// UID of the Secret.
         uid: String,
     },
-    /// Make a password, or take up one that has changed.
+    /// Generate a password, or apply a changed password.
     Password,
-    /// The same, where the password is in a Secret that is not watched and was looked at before.
+    /// Poll a user-provided password that was already applied. Its Secret is not watched.
     LookAgain,
-    /// Make a certificate.
+    /// Issue a certificate.
     Certificate,
-    /// The object asks for what cannot be.
+    /// The spec is invalid.
     Wrong(Trouble),
 }
 
-/// Why a user cannot log in, and what to do.
+/// Why a user cannot authenticate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// The reason, as the condition names it.
+    /// Condition reason.
     pub reason: &'static str,
-    /// For people.
+    /// What is wrong and how to fix it.
     pub message: String,
 }
 
 impl Trouble {
-    /// Trouble of that reason.
+    /// Creates a problem report.
     pub fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
     }
 
-    /// The reason where there is no cluster to log in to.
+    /// Condition reason for a missing cluster.
     pub const NO_CLUSTER: &str = "ClusterNotFound";
 
-    /// There is no cluster to log in to.
+    /// Returns the problem for a user whose cluster does not exist.
     pub fn no_cluster(user: &KafkaUser) -> Self {
         let cluster = user.cluster_name();
         Self::new(
@@ -62,22 +62,22 @@ fn kind(user: &KafkaUser) -> Option<UserAuthenticationType> {
     user.spec.authentication.as_ref().map(|authentication| authentication.kind)
 }
 
-/// Whether the user logs in with a password.
+/// Returns whether the user authenticates with a password.
 pub fn has_password(user: &KafkaUser) -> bool {
     matches!(kind(user), Some(UserAuthenticationType::ScramSha256 | UserAuthenticationType::ScramSha512))
 }
 
-/// Whether the operator makes the user a certificate.
+/// Returns whether the operator issues a certificate for the user.
 pub fn has_certificate(user: &KafkaUser) -> bool {
     kind(user) == Some(UserAuthenticationType::Tls)
 }
 
-/// Whether the user's password is in a Secret of somebody else's.
+/// Returns whether the password comes from a user-provided Secret.
 pub fn brings_password(user: &KafkaUser) -> bool {
     has_password(user) && user.spec.authentication.as_ref().is_some_and(|how| how.password.is_some())
 }
 
-/// The subject of the user's certificate; none where it cannot be a common name alone.
+/// Returns the common name for the user's certificate, or None if the user name is not a plain common name.
 pub fn common_name(user: &KafkaUser) -> Option<String> {
     let name = user.user_name();
     let name = name.strip_prefix("CN=").unwrap_or(&name);
@@ -87,8 +87,8 @@ pub fn common_name(user: &KafkaUser) -> Option<String> {
     (is_plain && name.trim() == name).then(|| name.to_owned())
 }
 
-/// What is to be done for a user. `secret` is that of the user's name, `entry` the version of the Secret that the entry among the
-/// credentials was made from, `signer` the mark of the authority.
+/// Returns the step for a user. `secret` is the Secret with the user's name, `entry` is the Secret version
+/// that its credentials entry was derived from, and `signer` is the CA's fingerprint.
 pub fn decide(
     user: &KafkaUser,
     secret: Option<&Known>,
@@ -101,7 +101,8 @@ pub fn decide(
     if has_password(user) {
         if entry_key(&user.user_name()).is_none() {
             let message =
-                "the name of a user with a password is shorter: give them another in a new KafkaUser"
+                "the user name is too long for password authentication: create a KafkaUser with a shorter \
+                 name"
                     .to_owned();
             return Step::Wrong(Trouble::new("InvalidUserName", message));
         }
@@ -115,8 +116,8 @@ pub fn decide(
     if has_certificate(user) {
         if common_name(user).is_none() {
             let message = format!(
-                "a certificate names a user by up to {LONGEST} characters without , = + \" \\ < > ; and #, so not as \"{}\": make a \
-                 KafkaUser with another spec.userName",
+                "\"{}\" is not a valid certificate name, which has at most {LONGEST} characters and none of \
+                 , = + \" \\ < > ; #. Create a KafkaUser with a different spec.userName",
                 user.user_name()
             );
             return Step::Wrong(Trouble::new("InvalidUserName", message));
@@ -127,7 +128,8 @@ pub fn decide(
     own.map_or(Step::Settled, |own| Step::RemoveSecret { uid: own.uid.clone() })
 }
 
-/// Whether a Secret's note says that the authority with the mark `signer` signed its certificate, which is not to be renewed yet.
+/// Returns whether a Secret's annotation says that the CA `signer` signed its certificate, and that no
+/// renewal is due.
 pub fn has_good_certificate(secret: &Known, signer: Option<&str>, now: i64) -> bool {
     let note = secret.certificate.as_deref().and_then(|note| note.split_once(' '));
     note.is_some_and(|(renewal, by)| {
@@ -135,7 +137,7 @@ pub fn has_good_certificate(secret: &Known, signer: Option<&str>, now: i64) -> b
     })
 }
 
-/// How an entry among the credentials names the Secret that it was made from.
+/// Formats the reference from a credentials entry to the Secret version that it was derived from.
 pub fn version_of(secret: &str, version: &str) -> String {
     format!("{secret}/{version}")
 }

@@ -1,4 +1,4 @@
-//! A user's password: in a Secret for the user's applications, and as what brokers check it against.
+//! Manages a user's password: the Secret for applications, and the hashes for brokers.
 
 use kube::ResourceExt as _;
 use milena_auth::scram::user_credentials;
@@ -13,18 +13,19 @@ use crate::error::Error;
 use crate::ownership::{Claim, Owner};
 use crate::secrets::{Component, Known, Secrets, Wanted, text};
 
-/// Characters of a password that the operator makes: 190 random bits.
+/// Length of a generated password, which gives 190 random bits.
 const LENGTH: usize = 32;
 
-/// A password that was made or has changed.
+/// A new or changed password.
 pub struct Made {
-    /// The Secret with it.
+    /// The Secret that holds it.
     pub secret: Known,
-    /// The key of the user's entry among the credentials, and its text.
+    /// The key and content of the user's entry in the credentials Secret.
     pub entry: (String, String),
 }
 
-/// Makes the Secret, or takes up what is in it. `None`: the entry `is_current`, and so is the Secret.
+/// Creates the Secret, or applies the password in it. Returns None if the entry `is_current` and the Secret
+/// is unchanged.
 pub async fn make(
     secrets: &Secrets<'_>,
     owner: &Owner,
@@ -68,19 +69,21 @@ pub async fn make(
     Ok(Ok(Some(Made { secret: Known::of(&secret.metadata), entry })))
 }
 
-/// A password without the end of the line that an editor leaves.
+/// Strips the trailing newline that editors append.
 fn without_line_end(text: &str) -> String {
     text.trim_end_matches(['\r', '\n']).to_owned()
 }
 
-/// The password that the user has put somewhere.
+/// Reads a user-provided password.
 async fn brought(secrets: &Secrets<'_>, source: &SecretKey) -> Result<Result<String, Trouble>, Error> {
     let SecretKey { name, key } = source;
     let trouble = |message| Ok(Err(Trouble::new("PasswordNotFound", message)));
     let secret = match secrets.get(name).await {
         Ok(Some(secret)) => secret,
         Ok(None) => {
-            return trouble(format!("there is no Secret {name}: make it, with the password under {key}"));
+            return trouble(format!(
+                "there is no Secret {name}: create it with the password in the key {key}"
+            ));
         }
         Err(Error::Refused(why)) => return trouble(why),
         Err(error) => return Err(error),
@@ -88,11 +91,11 @@ async fn brought(secrets: &Secrets<'_>, source: &SecretKey) -> Result<Result<Str
     let password = text(&secret, key).map(|text| without_line_end(&text));
     match password.filter(|password| !password.is_empty()) {
         Some(password) => Ok(Ok(password)),
-        None => trouble(format!("the Secret {name} has no text under {key}")),
+        None => trouble(format!("the Secret {name} has no value for the key {key}")),
     }
 }
 
-/// What Java's clients take for `sasl.jaas.config`.
+/// Returns the `sasl.jaas.config` value for Java clients.
 pub fn jaas_config(user: &str, password: &str) -> String {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
     format!(

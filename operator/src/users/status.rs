@@ -1,4 +1,4 @@
-//! What people see of a KafkaUser.
+//! Builds and writes the status of a KafkaUser.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -13,10 +13,10 @@ use crate::context::Context;
 use crate::error::Error;
 
 const READY: &str = "Ready";
-/// Whether the user is as the object says; there only while they are not.
+/// Condition type: whether the whole spec is applied. Only present while it is false.
 const SPEC_APPLIED: &str = "SpecApplied";
 
-/// Writes a user's status if it differs from what stands there. Answers with the object as it is then.
+/// Writes a user's status if it changed, and returns the updated object.
 pub async fn write(
     context: &Context,
     user: Arc<KafkaUser>,
@@ -24,25 +24,27 @@ pub async fn write(
 ) -> Result<Option<KafkaUser>, Error> {
     let wanted = status(&user, verdict);
     let Some(mut got) = context.update_status(&*user, &wanted).await? else { return Ok(None) };
-    // Definitions of an earlier version drop fields: to write them again would change nothing.
+    // An older CRD drops unknown fields. Cache the desired status, because writing it again would change
+    // nothing.
     got.status = Some(wanted);
     Ok(Some(got))
 }
 
-/// What the status is to say.
+/// Builds the desired status.
 pub fn status(user: &KafkaUser, verdict: Result<(), Trouble>) -> KafkaUserStatus {
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
-    // Nobody belongs to a cluster that is gone.
+    // A user no longer belongs to a cluster that was deleted.
     let is_lost = verdict.as_ref().is_err_and(|trouble| trouble.reason == Trouble::NO_CLUSTER);
     let (value, reason, mut message) = match verdict {
         Err(trouble) => ("False", trouble.reason, trouble.message),
-        Ok(()) if has_secret => ("True", READY, format!("the Secret {name} has what the user logs in with")),
-        Ok(()) => ("True", READY, "the user logs in with something that was not made here".to_owned()),
+        Ok(()) if has_secret => ("True", READY, format!("the Secret {name} contains the user's credentials")),
+        Ok(()) => ("True", READY, "the user's credentials are managed outside the operator".to_owned()),
     };
     if let Some(host) = unmet_host(user) {
         message.push_str(&format!(
-            "; a rule is for host \"{host}\", and counts for nobody: a host is an IP address, or * for any"
+            "; the ACL rule for host \"{host}\" matches no client: a host must be an IP address, or * for \
+             any host"
         ));
     }
     let ready = condition(user, READY, value, reason, message);
@@ -62,7 +64,7 @@ pub fn status(user: &KafkaUser, verdict: Result<(), Trouble>) -> KafkaUserStatus
     }
 }
 
-/// The time of the transition stays while the status does.
+/// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
 fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: String) -> Condition {
     let before =
         user.status.iter().flat_map(|status| &status.conditions).find(|before| before.type_ == type_);
@@ -78,14 +80,14 @@ fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: 
     }
 }
 
-/// A host in the user's rules from which no client comes. Kafka takes such rules, too.
+/// Returns an ACL host that can never match a client. Kafka also accepts such rules.
 fn unmet_host(user: &KafkaUser) -> Option<&str> {
     let rules = user.spec.authorization.iter().flat_map(|authorization| &authorization.acls);
     let mut hosts = rules.map(|rule| rule.host.as_str());
     hosts.find(|host| *host != "*" && host.parse::<IpAddr>().is_err())
 }
 
-/// To the second, as the API server keeps times.
+/// Returns the current time in whole seconds, as the API server stores it.
 fn now() -> Time {
     let now = Timestamp::now();
     Time(Timestamp::from_second(now.as_second()).unwrap_or(now))

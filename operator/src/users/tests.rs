@@ -1,4 +1,4 @@
-//! Decisions on users, one table.
+//! Table tests of the user steps and statuses.
 
 use milena_crds::KafkaUser;
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ fn what_is_to_be_done_for_a_user() {
         (&scram, Some(secret("a", None)), None, Step::Password),
         (&scram, Some(secret("a", None)), Some("alice/6"), Step::Password),
         (&scram, Some(secret("a", None)), Some("alice/7"), Step::Settled),
-        // Of an earlier KafkaUser of the name.
+        // The Secret belongs to an earlier KafkaUser of the same name.
         (&scram, Some(secret("b", None)), Some("alice/7"), Step::Password),
         (&brought, Some(secret("a", None)), None, Step::Password),
         (&brought, Some(secret("a", None)), Some("alice/7"), Step::LookAgain),
@@ -102,9 +102,9 @@ fn a_host_from_which_nobody_comes_is_told_of() {
         status(&user(json!({ "authorization": { "acls": [acl] } })), Ok(())).conditions.remove(0)
     };
     for host in ["*", "10.0.0.1", "2001:db8::1"] {
-        assert!(!told(host).message.contains("counts for nobody"), "{host}");
+        assert!(!told(host).message.contains("matches no client"), "{host}");
     }
     let range = told("10.0.0.0/8");
-    assert!(range.message.contains("\"10.0.0.0/8\", and counts for nobody"), "{}", range.message);
-    assert_eq!(range.status, "True", "the user can log in");
+    assert!(range.message.contains("\"10.0.0.0/8\" matches no client"), "{}", range.message);
+    assert_eq!(range.status, "True", "the user can still authenticate");
 }

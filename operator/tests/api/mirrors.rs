@@ -157,7 +157,7 @@ impl World {
             })
             .await;
         };
-        says(json!({ "secrets": ["../../kube-system/secrets/other"] }), "no name of a Secret").await;
+        says(json!({ "secrets": ["../../kube-system/secrets/other"] }), "not a valid Secret name").await;
         says(json!({ "config": { "ssl.keystore.location": "/etc/key" } }), "refers to a file").await;
         says(json!({ "secrets": ["login"] }), "Secret login does not exist").await;
         self.is_told("KafkaMirror", "InvalidSource").await;

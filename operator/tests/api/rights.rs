@@ -83,7 +83,7 @@ pub async fn an_operator_with_the_roles_of_before_goes_on(plane: &ControlPlane) 
         reason("wishes").await.filter(|(reason, _)| reason == "NoRightToSecrets")
     })
     .await;
-    assert!(message.contains("install its roles anew"), "{message}");
+    assert!(message.contains("reinstall its RBAC roles"), "{message}");
     let roles: Api<Role> = Api::default_namespaced(plane.client.clone());
     let role = roles.get("wishes-broker").await.unwrap();
     assert!(role.rules.unwrap().len() > 5, "brokers have the rights that the operator can give");

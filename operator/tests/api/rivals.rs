@@ -77,7 +77,7 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
     let first = world.install("first", "both");
     world.await_image("both", "first").await;
     let _second = world.install("second", "");
-    world.await_event("both", "default/second stands back: another operator, default/first,").await;
+    world.await_event("both", "default/second is on standby: another operator (default/first)").await;
     world.await_image("other", "second").await;
     assert_eq!(world.await_image("both", "first").await, 1, "the second has changed it");
 
@@ -94,7 +94,7 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
 
     // One of version 0.1.0 comes, which stands back for nobody.
     let stands_back = async {
-        world.await_event("other", "of version 0.1.0").await;
+        world.await_event("other", "(version 0.1.0)").await;
         world.await_claim("other", None).await;
     };
     tokio::select! {

@@ -48,10 +48,10 @@ pub async fn free_node_on_the_last_page_is_found(client: &Client) {
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
     let (_, message) = until("the shared node is reported", async || {
         condition(&clusters.get("crowded").await.unwrap(), "BrokersApart")
-            .filter(|(_, message)| !message.contains("may not see"))
+            .filter(|(_, message)| !message.contains("no permission"))
     })
     .await;
-    assert!(!message.contains("there is no node"), "{message}");
+    assert!(!message.contains("no suitable node"), "{message}");
     let created = ListParams::default().labels("test=scale");
     Api::<Node>::all(client.clone()).delete_collection(&DeleteParams::default(), &created).await.unwrap();
 }

@@ -86,7 +86,7 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     )
     .await;
     let (_, message) = world.told("bob", "PasswordNotFound").await;
-    assert!(message.contains("no Secret given: make it"), "{message}");
+    assert!(message.contains("no Secret given: create it"), "{message}");
     world.put("given", json!({ "word": "open sesame\n" })).await;
     world.lets_in("Bob B.", "open sesame").await;
 

@@ -1,4 +1,4 @@
-//! `broker.properties`, and which of its settings brokers take up only at a start.
+//! Builds `broker.properties`, and determines which config keys require a restart.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,13 +11,14 @@ use super::metadata;
 use crate::cluster::rollout_record::RECORD;
 use crate::cluster::validate::Resolved;
 
-/// The key of the ConfigMap and the name of the file in the pod.
+/// The ConfigMap key, which is also the file name in the pod.
 pub const FILE: &str = "broker.properties";
 
-/// The settings as brokers read them at a start; those that they take while running they watch in the KafkaCluster.
+/// Builds the ConfigMap that brokers read at startup. They get dynamic config changes by watching the
+/// KafkaCluster.
 ///
 /// # Errors
-/// When the cluster's record cannot be written as JSON.
+/// Fails if the rollout record cannot be serialized.
 pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
     let mut metadata = metadata(cluster, names::config_map(&cluster.name));
     metadata
@@ -28,7 +29,7 @@ pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
     Ok(ConfigMap { metadata, data: Some(data), ..ConfigMap::default() })
 }
 
-/// The certificates by which clients trust the brokers, where the cluster's own authority signs theirs.
+/// Builds the ConfigMap with the CA certificates that clients use to verify the brokers.
 pub fn authority(cluster: &Resolved, certificates: &str) -> ConfigMap {
     ConfigMap {
         metadata: metadata(cluster, names::authority_config_map(&cluster.name)),
@@ -37,19 +38,21 @@ pub fn authority(cluster: &Resolved, certificates: &str) -> ConfigMap {
     }
 }
 
-/// The lines of these [`properties`] that need a restart: a change of one of them, and of no other, rolls the brokers.
+/// Returns the lines of [`properties`] that require a restart. Only a change to these lines rolls the
+/// brokers.
 pub fn restart_settings(properties: &str) -> String {
     let lines = properties.split_inclusive('\n');
     lines.filter(|line| line.split_once('=').is_some_and(|(name, _)| needs_restart(name))).collect()
 }
 
-/// Whether brokers take up a change only at a start. What has no effect is no reason for one.
+/// Returns whether brokers only read this config key at startup. Keys that have no effect never cause a
+/// restart.
 fn needs_restart(name: &str) -> bool {
     broker_setting(name)
         .is_none_or(|setting| setting.update == Update::Restart && !matches!(setting.effect, Effect::None(_)))
 }
 
-/// The text of a Java properties file.
+/// Formats a config as a Java properties file.
 pub fn properties(all: &Config) -> String {
     let mut text = String::new();
     for (name, value) in all {
@@ -59,7 +62,7 @@ pub fn properties(all: &Config) -> String {
     text
 }
 
-/// Escapes as java.util.Properties does: what would end a key or a line, and spaces that would be dropped.
+/// Escapes like `java.util.Properties`: key and line terminators, and spaces that would be dropped.
 fn escape(text: &str, key: bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (index, character) in text.chars().enumerate() {

@@ -1,5 +1,5 @@
-//! How clients from outside the Kubernetes cluster get to the brokers: by one Service a listener, with a port that leads to any
-//! broker, and one for each. A selector would lead all ports to all brokers, so the operator itself says what is behind them.
+//! Builds the Services for external clients: one per listener, with a bootstrap port and one port per broker.
+//! A selector would route every port to every broker, so the operator manages the EndpointSlices itself.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,34 +14,35 @@ use crate::api::MANAGER;
 use crate::cluster::listeners::Place;
 use crate::cluster::validate::Resolved;
 
-/// Name of the port that leads to any broker.
+/// Name of the port that routes to any broker.
 pub const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
-/// Kubernetes' label of an EndpointSlice: the Service that it belongs to.
+/// EndpointSlice label that names its Service.
 const SERVICE: &str = "kubernetes.io/service-name";
-/// Kubernetes' label of an EndpointSlice: who looks after it.
+/// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// Name of the port that leads to one broker.
+/// Returns the name of the port that routes to one broker.
 pub fn broker_port(broker: i32) -> String {
     format!("tcp-broker-{broker}")
 }
 
-/// A load balancer checks for each Service which nodes have a pod of it. Where nodes pass nothing on, one Service for all would
-/// send clients of one broker to the node of another.
+/// Returns whether each broker needs its own Service. A load balancer checks per Service which nodes have a
+/// pod. With `externalTrafficPolicy: Local`, a shared Service would send one broker's clients to another
+/// broker's node.
 pub fn has_service_for_each_broker(listener: &Listener) -> bool {
     let policy =
         listener.configuration.as_ref().and_then(|options| options.external_traffic_policy.as_deref());
     listener.kind == ListenerType::LoadBalancer && policy == Some("Local")
 }
 
-/// Name of the Service with the port of that broker.
+/// Returns the name of the Service that has this broker's port.
 pub fn service_of_broker(cluster: &Resolved, listener: &Listener, broker: i32) -> String {
     let shared = names::external_service(&cluster.name, &listener.name);
     if has_service_for_each_broker(listener) { format!("{shared}-{broker}") } else { shared }
 }
 
-/// One Service for all brokers where that can be, and with it one load balancer: first the listener's port, then one for each
-/// broker.
+/// Builds the Services of a listener. If possible, all brokers share one Service and therefore one load
+/// balancer. It has the listener's port, followed by one port per broker.
 pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
     let options = listener.configuration.clone().unwrap_or_default();
     let bootstrap = options.bootstrap.clone().unwrap_or_default();
@@ -87,8 +88,8 @@ pub fn services(cluster: &Resolved, listener: &Listener) -> Vec<Service> {
     [service(name, vec![first], None)].into_iter().chain(each).collect()
 }
 
-/// What is behind each port of the Service that has no selector: behind the first, brokers that serve; behind a broker's own, that
-/// broker from the moment on at which it has an address.
+/// Builds the EndpointSlices of the Service without a selector. The bootstrap port routes to ready brokers. A
+/// broker's own port routes to that broker as soon as its pod has an address.
 pub fn endpoint_slices(cluster: &Resolved, listener: &Listener, places: &[Place]) -> Vec<EndpointSlice> {
     let ready: Vec<&Place> = places.iter().filter(|place| place.is_ready).collect();
     let mut all = slices(cluster, listener, "bootstrap", BOOTSTRAP_PORT, &ready);
@@ -99,7 +100,8 @@ pub fn endpoint_slices(cluster: &Resolved, listener: &Listener, places: &[Place]
     all
 }
 
-/// One for each address family that the Service and the pods have; none where there is nothing behind the port.
+/// Builds one EndpointSlice per IP family that both the Service and the pods have. Returns none if there are
+/// no endpoints.
 fn slices(
     cluster: &Resolved,
     listener: &Listener,
@@ -110,7 +112,7 @@ fn slices(
     let service = names::external_service(&cluster.name, &listener.name);
     let asked = network::with_families([listener].into_iter());
     let is_dual = asked.ip_family_policy.is_some_and(|policy| policy != "SingleStack");
-    // A pod's first address is of the cluster's first family.
+    // A pod's first address belongs to the cluster's primary IP family.
     let families =
         places.first().into_iter().flat_map(|place| place.addresses.iter().map(family_of)).enumerate();
     let is_served = |(index, family): &(usize, &str)| {
@@ -152,7 +154,8 @@ fn endpoint(cluster: &Resolved, place: &Place, family: &str) -> Option<Endpoint>
             terminating: Some(false),
         }),
         node_name: Some(place.node.clone()),
-        // Load balancers that lead to pods themselves, such as AWS's with ip targets, pass over an endpoint without it.
+        // Load balancers that target pods directly, such as AWS's in IP mode, ignore endpoints without a
+        // `targetRef`.
         target_ref: Some(ObjectReference {
             kind: Some("Pod".to_owned()),
             namespace: Some(cluster.namespace.clone()),

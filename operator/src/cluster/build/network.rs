@@ -1,4 +1,4 @@
-//! How clients find the brokers, and how many may be away at once.
+//! Builds the in-cluster Services and the PodDisruptionBudget.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,11 @@ use milena_crds::names;
 use super::{label_selector, metadata, selector};
 use crate::cluster::validate::Resolved;
 
-/// Label that a StatefulSet gives to each of its pods.
+/// Label that the StatefulSet controller sets on each pod.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
-/// Gives each pod its name. Also to pods that are not ready: brokers and clients that know one must reach it.
+/// Builds the headless Service that gives each pod a DNS name. It includes unready pods, which brokers and
+/// clients must still reach.
 pub fn headless_service(cluster: &Resolved) -> Service {
     Service {
         metadata: metadata(cluster, names::headless_service(&cluster.name)),
@@ -32,7 +33,7 @@ pub fn headless_service(cluster: &Resolved) -> Service {
     }
 }
 
-/// Where clients begin, and people who look at the page: any broker that serves.
+/// Builds the Service for bootstrapping clients and for the web console. It routes to any ready broker.
 pub fn bootstrap_service(cluster: &Resolved) -> Service {
     Service {
         metadata: metadata(cluster, names::bootstrap_service(&cluster.name)),
@@ -46,9 +47,9 @@ pub fn bootstrap_service(cluster: &Resolved) -> Service {
     }
 }
 
-/// Where clients find one broker, whatever address its pod has: one that is made anew has another, and a client that
-/// still asks for the old one waits for minutes. Also while it is not ready: it is refused there at once while it does
-/// not listen, and served as soon as it does.
+/// Builds the Service that gives one broker a stable address. A re-created pod gets a new IP address, and a
+/// client that still uses the old address waits for minutes. The Service also routes to an unready pod, so
+/// that connections are refused immediately until the broker listens, and accepted as soon as it does.
 pub fn broker_service(cluster: &Resolved, broker: i32, pod: &str) -> Service {
     Service {
         metadata: metadata(cluster, names::broker_service(&cluster.name, broker)),
@@ -63,8 +64,8 @@ pub fn broker_service(cluster: &Resolved, broker: i32, pod: &str) -> Service {
     }
 }
 
-/// Where old tools find the ZooKeeper that they ask for. What its clients keep is in the memory of one broker, so that it
-/// leads to the first one alone.
+/// Builds the Service for legacy tools that need ZooKeeper. It routes only to the first broker, because the
+/// nodes that clients create live in one broker's memory.
 pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {
@@ -82,8 +83,9 @@ pub fn zookeeper_service(cluster: &Resolved, asked: &ZooKeeper) -> Service {
     }
 }
 
-/// Evictions take one broker at a time, and none while partitions need all that serve. One that does not serve holds up the
-/// drain of a node only where partitions need even that: where it still catches up with others.
+/// Builds the PodDisruptionBudget. It allows one eviction at a time, and none while the partitions need every
+/// ready broker. An unready broker only blocks a node drain if the partitions need it too, which is the case
+/// while it is catching up.
 pub fn disruption_budget(cluster: &Resolved, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
         Evictable::Any => (1, "AlwaysAllow"),
@@ -102,22 +104,23 @@ pub fn disruption_budget(cluster: &Resolved, evictable: Evictable) -> PodDisrupt
     }
 }
 
-/// Pods that stay. One that is being deleted has to be out of a Service before it is gone: a client that connects in between
-/// is never answered.
+/// Returns a selector for pods that are not terminating. A pod must leave its Services before it disappears,
+/// because a client that connects in between never gets a response.
 fn reachable(cluster: &str) -> BTreeMap<String, String> {
     let mut pods = selector(cluster);
     pods.insert(names::REACHABLE.to_owned(), true.to_string());
     pods
 }
 
-/// That pod, while it stays.
+/// Returns a selector for one pod, as long as it is not terminating.
 pub fn one_pod(cluster: &Resolved, name: &str) -> BTreeMap<String, String> {
     let mut pod = reachable(&cluster.name);
     pod.insert(POD_NAME.to_owned(), name.to_owned());
     pod
 }
 
-/// A Service with the address families of the first of its listeners that says; else with the cluster's first family.
+/// Returns a Service spec with the IP families of the first listener that sets them. The default is the
+/// cluster's primary family.
 pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ServiceSpec {
     let mut all = listeners.filter_map(|listener| listener.configuration.as_ref());
     let options = all.find(|options| options.ip_family_policy.is_some() || !options.ip_families.is_empty());
@@ -128,8 +131,9 @@ pub fn with_families<'a>(listeners: impl Iterator<Item = &'a Listener>) -> Servi
     }
 }
 
-/// The ports of Kafka clients: one, or one a listener. Those have numbers for targets, for the pods know nothing of them. The
-/// registry's has a name, so that during a roll it leads only to pods that serve it.
+/// Returns the client ports: the default port, or one per listener. Listener ports have numeric targets,
+/// because pods do not declare them. The schema registry's target is a name, so that during a rolling update
+/// it only routes to pods that serve it.
 fn client_ports(cluster: &Resolved) -> impl Iterator<Item = ServicePort> + use<> {
     let ports = match &cluster.spec.listeners {
         None => vec![port("kafka", names::KAFKA_PORT)],
@@ -142,7 +146,7 @@ fn client_ports(cluster: &Resolved) -> impl Iterator<Item = ServicePort> + use<>
     ports.into_iter().chain(registry)
 }
 
-/// A port that leads to a listener. The beginning of its name tells service meshes what it carries.
+/// Returns a Service port for a listener. The name prefix tells service meshes the protocol.
 pub fn listener_port(name: &str, number: u16, target: u16) -> ServicePort {
     ServicePort {
         target_port: Some(IntOrString::Int(i32::from(target))),
@@ -150,7 +154,7 @@ pub fn listener_port(name: &str, number: u16, target: u16) -> ServicePort {
     }
 }
 
-/// The target is the port's name in the pod, which is the same.
+/// Returns a Service port that targets the container port of the same name.
 fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),

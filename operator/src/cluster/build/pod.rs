@@ -1,4 +1,4 @@
-//! The pod of a broker.
+//! Builds the pod template of a broker.
 
 use std::collections::BTreeMap;
 
@@ -21,29 +21,30 @@ use crate::cluster::pools::Pool;
 use crate::cluster::template_revisions::{Basis, OVER_NODES, WITH_REQUESTS};
 use crate::cluster::validate::Resolved;
 
-/// Annotation of a pod: the image that it was made with.
+/// Pod annotation that records the image the pod was created with.
 pub const IMAGE: &str = "milena.dev/image";
-/// What a broker requests where its KafkaCluster does not say. Without requests the kubelet evicts it first.
+/// Default resource requests. The kubelet evicts pods without requests first.
 const REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "128Mi")];
-/// Name of the first volume with logs, and of the claims made for it: `data-demo-0`. The others are `data-1`, …
+/// Name of the first log volume and prefix of its PVCs, as in `data-demo-0`. Further volumes are `data-1`,
+/// `data-2` and so on.
 const DATA: &str = "data";
 const DATA_DIR: &str = "/var/lib/milena";
 pub const CONFIG: &str = "config";
 const CONFIG_DIR: &str = "/etc/milena";
-/// A user that exists nowhere else.
+/// User id of the broker, chosen not to collide with other users.
 const USER: i64 = 65532;
-/// Time to hand over leadership and to make everything durable, in seconds.
+/// Termination grace period in seconds, for handing over leadership and syncing the logs.
 const GRACE: i64 = 120;
 
-/// A volume with logs.
+/// A volume that holds a log directory.
 pub struct LogVolume {
-    /// Its name in the pod, and that of the claim template.
+    /// Name of the volume and of its claim template.
     pub name: String,
-    /// Where it is mounted.
+    /// Mount path.
     pub path: String,
 }
 
-/// The volumes with logs. The first one is named as in clusters that have only that one.
+/// Returns the log volumes. The first has the same name as in clusters with a single volume.
 pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
     (0..pool.storage.volumes).map(|number| match number {
         0 => LogVolume { name: DATA.to_owned(), path: DATA_DIR.to_owned() },
@@ -51,17 +52,18 @@ pub fn volumes(pool: &Pool) -> impl Iterator<Item = LogVolume> {
     })
 }
 
-/// Whether a volume of that name has logs.
+/// Returns whether this is the name of a log volume.
 pub fn is_log_volume(name: &str) -> bool {
     let is_number = |text: &str| text.parse::<u8>().is_ok();
     name.strip_prefix(DATA)
         .is_some_and(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_number))
 }
 
-/// The pod template of a pool; what the user adds never replaces what the operator relies on.
+/// Builds the pod template of a pool. The user's additions never replace anything that the operator relies
+/// on.
 ///
 /// # Errors
-/// When it cannot be written as JSON.
+/// Fails if the template cannot be serialized.
 pub fn template(cluster: &Resolved, pool: &Pool, basis: &Basis) -> Result<Value, serde_json::Error> {
     let mut pod_labels = pool.pod.labels.clone();
     pod_labels.extend(labels(&cluster.name).into_iter().chain(pool_label(pool)));
@@ -109,7 +111,7 @@ fn pod_spec(cluster: &Resolved, pool: &Pool, edition: u8) -> PodSpec {
     let credentials = object_storage::credentials(&cluster.spec).map(|(volume, _)| volume);
     PodSpec {
         service_account_name: Some(rbac::account_name(&cluster.name)),
-        // Environment variables for every Service of the namespace would only slow down the start.
+        // Service link variables would only slow down startup.
         enable_service_links: Some(false),
         termination_grace_period_seconds: Some(GRACE),
         security_context: Some(pod_security((!is_user_open).then_some(USER))),
@@ -142,7 +144,7 @@ fn container(cluster: &Resolved, pool: &Pool, edition: u8) -> Container {
         image_pull_policy: Some(cluster.defaults.pull_policy.name().to_owned()),
         env: Some(environment(cluster, pool)),
         ports: Some(ports(cluster)),
-        // Recovery of a large log may take minutes; the process answers /livez meanwhile.
+        // Recovering a large log can take minutes. The process responds to /livez in the meantime.
         startup_probe: Some(probe("/livez", 1, 120)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         readiness_probe: Some(probe("/readyz", 1, 3)),
@@ -163,7 +165,7 @@ fn default_resources() -> ResourceRequirements {
     ResourceRequirements { requests: Some(requests.into()), ..ResourceRequirements::default() }
 }
 
-/// How the broker learns its name and place.
+/// Returns the broker's environment variables.
 fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
     let fixed =
         |name: &str, value: String| EnvVar { name: name.to_owned(), value: Some(value), value_from: None };
@@ -184,8 +186,8 @@ fn environment(cluster: &Resolved, pool: &Pool) -> Vec<EnvVar> {
         field("MILENA_POD_NAME", "metadata.name"),
         field("MILENA_POD_IP", "status.podIP"),
         field("MILENA_NODE_NAME", "spec.nodeName"),
-        // Kubernetes copies the node's zone to the pod's labels from 1.35 on; before, the value is empty, and the operator
-        // writes the zone into the Lease.
+        // Kubernetes 1.35 and later copy the node's zone to the pod's labels. On older versions the value is
+        // empty, and the operator writes the zone into the Lease.
         field("MILENA_RACK", "metadata.labels['topology.kubernetes.io/zone']"),
         fixed("MILENA_DATA_DIR", volumes(pool).map(|volume| volume.path).collect::<Vec<_>>().join(",")),
         fixed("MILENA_LISTEN", format!("0.0.0.0:{}", names::KAFKA_PORT)),
@@ -235,7 +237,8 @@ fn probe(path: &str, period: i32, failures: i32) -> Probe {
     }
 }
 
-/// What the `restricted` Pod Security level asks of a pod. The group makes the volume writable.
+/// Returns a security context that meets the `restricted` Pod Security Standard. `fsGroup` makes the volume
+/// writable.
 fn pod_security(user: Option<i64>) -> PodSecurityContext {
     PodSecurityContext {
         run_as_non_root: Some(true),
@@ -248,7 +251,7 @@ fn pod_security(user: Option<i64>) -> PodSecurityContext {
     }
 }
 
-/// Brokers keep apart from each other by node where they can.
+/// Returns a preferred anti-affinity that spreads brokers across nodes.
 fn apart(cluster: &str) -> Affinity {
     let term = PodAffinityTerm {
         label_selector: Some(label_selector(cluster)),
@@ -267,11 +270,11 @@ fn apart(cluster: &str) -> Affinity {
     }
 }
 
-/// Labels of nodes: where they are, and which they are.
+/// Topology keys for zones and nodes.
 const ZONE: &str = "topology.kubernetes.io/zone";
 pub const NODE: &str = "kubernetes.io/hostname";
 
-/// Brokers spread over zones or nodes where there are enough.
+/// Returns a best-effort spread constraint for a topology key.
 fn over(places: &str, cluster: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,

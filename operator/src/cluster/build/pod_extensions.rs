@@ -1,4 +1,4 @@
-//! What people add to the brokers' pods in Kubernetes' own form. The API server checks that form.
+//! Merges the user's additions from `spec.pod` into the pod template. The API server validates their schema.
 
 use milena_crds::cluster::{PodOptions, PodPart};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::pod::{CONFIG, is_log_volume};
 use crate::brokers::CONTAINER;
 
-/// Variables by which a broker finds its place and its data; the operator's others may be replaced.
+/// Variables that identify a broker and locate its data. Users may override all other variables.
 const RESERVED_VARIABLES: [&str; 8] = [
     "MILENA_CLUSTER",
     "MILENA_NAMESPACE",
@@ -18,10 +18,10 @@ const RESERVED_VARIABLES: [&str; 8] = [
     "MILENA_HTTP_LISTEN",
 ];
 
-/// Checks that nothing takes a name that the operator relies on.
+/// Checks that no addition uses a name that the operator relies on.
 ///
 /// # Errors
-/// The field and the name.
+/// A message with the field and the name.
 pub fn check_additions(options: &PodOptions) -> Result<(), String> {
     type IsTaken = fn(&str) -> bool;
     let lists: [(&str, &[PodPart], IsTaken); 4] = [
@@ -35,7 +35,9 @@ pub fn check_additions(options: &PodOptions) -> Result<(), String> {
             match name_of(&part.0) {
                 None => return Err(format!("{field}: each entry needs a name")),
                 Some(name) if is_taken(name) => {
-                    return Err(format!("{field}: the operator needs the name {name} itself; use another"));
+                    return Err(format!(
+                        "{field}: the name {name} is reserved by the operator; use a different name"
+                    ));
                 }
                 Some(_) => {}
             }
@@ -44,7 +46,7 @@ pub fn check_additions(options: &PodOptions) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds to a pod template as the operator writes it.
+/// Merges the additions into the operator's pod template.
 pub fn add(template: &mut Value, options: &PodOptions) {
     const BROKER: &str = "/spec/containers/0";
     if let Some(Value::Array(own)) = template.pointer_mut("/spec/containers/0/env") {
@@ -76,7 +78,7 @@ pub fn add(template: &mut Value, options: &PodOptions) {
     }
 }
 
-/// Whether the pod's user and groups are left to the platform, by `securityContext: {}`.
+/// Returns whether `securityContext: {}` leaves the pod's user and groups to the platform.
 pub fn leaves_user_open(options: &PodOptions) -> bool {
     options.security_context.as_ref().is_some_and(|given| given.0 == json!({}))
 }

@@ -1,4 +1,4 @@
-//! The brokers' account, and the least that it may do.
+//! Builds the brokers' ServiceAccount and its least-privilege Role.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject};
@@ -16,9 +16,12 @@ pub fn service_account(cluster: &Resolved) -> ServiceAccount {
     ServiceAccount { metadata, ..ServiceAccount::default() }
 }
 
-/// Brokers read what concerns them, write topics and settings for Kafka clients, their partitions' state and their own Lease.
-/// Where clients say who they are, or have rights, brokers also read how to serve them, write users for Kafka's tools, and ask
-/// Kubernetes who may do what. A mirror takes the same, for its plan and the source's rights, and its cut for Kafka's tools.
+/// Builds the brokers' Role.
+///
+/// Brokers always read their cluster's resources, and write topics and configs for Kafka clients, partition
+/// state and their own Lease. With authentication or authorization, they also read the listeners Secret,
+/// write users for Kafka's tools, and create access reviews. Mirrors need the same permissions for their
+/// plans and the source's ACLs, and must patch KafkaMirrors for a cutover requested through Kafka's tools.
 pub fn role(cluster: &Resolved) -> Role {
     let mut role = role_without_users(cluster);
     if cluster.has_mirrors {
@@ -41,7 +44,8 @@ pub fn role(cluster: &Resolved) -> Role {
     role
 }
 
-/// What brokers may do of a cluster whose clients are anonymous. An operator that holds no more can grant no more.
+/// Builds the Role for a cluster with only anonymous clients. It is also the fallback for an operator that
+/// lacks the other permissions and therefore cannot grant them.
 pub fn role_without_users(cluster: &Resolved) -> Role {
     let own_leases = cluster.brokers().map(|broker| names::lease(&cluster.name, broker)).collect();
     let leases = "coordination.k8s.io";

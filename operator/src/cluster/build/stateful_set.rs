@@ -1,4 +1,4 @@
-//! The StatefulSet that runs the brokers of one pool.
+//! Builds the StatefulSet of one pool.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,15 @@ use super::{metadata, pod, pool_label, selector};
 use crate::cluster::pools::Pool;
 use crate::cluster::validate::Resolved;
 
-/// Seconds that a broker has to serve before the next one is restarted: until every node knows which address is behind its
-/// Service now, so that a client that is sent there by the next one's going finds it.
+/// `minReadySeconds`: how long a broker must be ready before the next one restarts. By then every node knows
+/// the new endpoint of its Service, so clients that are redirected to it by the next restart can connect.
 const SETTLED: i32 = 3;
 
-/// Brokers start together, for they do not wait for each other. Which one restarts when something has changed is the
-/// operator's decision (`cluster/roll.rs`): nothing else knows what partitions can spare.
+/// Builds a StatefulSet. Brokers start in parallel, because they do not depend on each other. The operator
+/// decides which broker to restart after a change (`cluster/roll.rs`), because only it knows what the
+/// partitions can tolerate.
 ///
-/// The pod template is left empty: it has parts without a type.
+/// The pod template is left empty, because parts of it are untyped JSON.
 pub fn stateful_set(cluster: &Resolved, pool: &Pool) -> StatefulSet {
     let mut metadata = metadata(cluster, pool.set.clone());
     metadata.labels.get_or_insert_default().extend(pool_label(pool));
@@ -33,7 +34,8 @@ pub fn stateful_set(cluster: &Resolved, pool: &Pool) -> StatefulSet {
             replicas: Some(pool.ids.end.saturating_sub(pool.ids.start)),
             ordinals: pool.name.as_ref().map(|_| StatefulSetOrdinals { start: Some(pool.ids.start) }),
             service_name: Some(names::headless_service(&cluster.name)),
-            // That of the brokers in no pool cannot change, and takes in all: a StatefulSet also goes by its pods' names.
+            // The default pool's selector is immutable and also matches the pods of other pools. That is
+            // safe, because a StatefulSet also checks pod names.
             selector: LabelSelector {
                 match_labels: Some(pool_selector(cluster, pool)),
                 match_expressions: None,
@@ -58,7 +60,7 @@ fn pool_selector(cluster: &Resolved, pool: &Pool) -> BTreeMap<String, String> {
     selector(&cluster.name).into_iter().chain(pool_label(pool)).collect()
 }
 
-/// Scaling down keeps the volume, so that scaling up again finds the records.
+/// Returns the PVC retention policy. Scaling down keeps the volumes, so that scaling up again finds the data.
 fn retention(pool: &Pool) -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     let deleted = if pool.storage.delete_with_cluster { "Delete" } else { "Retain" };
     StatefulSetPersistentVolumeClaimRetentionPolicy {

@@ -1,4 +1,4 @@
-//! The addresses by which clients come from outside: what Kubernetes has given to a listener's Service. Pure.
+//! Reads the external addresses that Kubernetes assigned to a listener's Service. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use k8s_openapi::api::core::v1::{Node, Service};
 use crate::cluster::build::{BOOTSTRAP_PORT, broker_port};
 use crate::cluster::validate::Resolved;
 
-/// Kubernetes' kinds of a node's addresses: those that are reached from furthest away first.
+/// Node address types, from most to least widely reachable.
 const BY_REACH: [&str; 5] = ["ExternalDNS", "ExternalIP", "InternalDNS", "InternalIP", "Hostname"];
 
-/// An address, as far as it is known.
+/// An address whose parts may not be known yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Host name or IP address.
@@ -19,17 +19,17 @@ pub struct Found {
     pub port: Option<u16>,
 }
 
-/// Where clients from outside find the brokers.
+/// The external addresses of a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outside {
-    /// Where they can begin.
+    /// Bootstrap addresses.
     pub bootstrap: Vec<Found>,
-    /// Each broker.
+    /// Address of each broker.
     pub brokers: BTreeMap<i32, Found>,
 }
 
-/// A port of a load balancer for each broker. Clients begin at the Service `bootstrap`, which has the brokers' ports, too,
-/// but where `of_broker` names another.
+/// Returns the addresses of a load balancer listener. The `bootstrap` Service also has the brokers' ports,
+/// unless `of_broker` returns a separate Service.
 pub fn of_load_balancer(
     cluster: &Resolved,
     bootstrap: Option<&Service>,
@@ -49,7 +49,8 @@ pub fn of_load_balancer(
     }
 }
 
-/// A port of every node for each broker; clients are sent to the node that the broker is on, whose address is among `hosts`.
+/// Returns the addresses of a NodePort listener. Clients are sent to each broker's own node, whose address is
+/// in `hosts`.
 pub fn of_node_ports(
     cluster: &Resolved,
     service: Option<&Service>,
@@ -76,7 +77,7 @@ fn port_of(service: Option<&Service>, name: &str, on_nodes: bool) -> Option<u16>
     u16::try_from(number).ok().filter(|number| *number > 0)
 }
 
-/// The address by which clients from outside reach a node best.
+/// Returns the node address that external clients are most likely to reach.
 pub fn of_node(node: &Node) -> Option<String> {
     let addresses: Vec<_> = node.status.iter().flat_map(|status| status.addresses.iter().flatten()).collect();
     let of_kind =

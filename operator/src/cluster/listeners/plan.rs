@@ -1,4 +1,4 @@
-//! What brokers are to serve: pure, but for random numbers where a certificate is made.
+//! Computes the listener config. Has no side effects other than drawing random numbers for new certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,60 +15,61 @@ use super::addresses::{Found, Outside};
 use crate::cluster::validate::Resolved;
 use crate::secrets::text;
 
-/// Brokers that a certificate names one by one; of more it names the whole namespace, for clients take no endless certificate.
+/// Maximum number of brokers that a certificate lists by name. Larger clusters get a wildcard for the
+/// namespace, because clients limit the certificate size.
 const NAMED: usize = 200;
-/// So long before the end of a certificate that it does not renew itself the operator says that somebody has to.
+/// Seconds before a user-provided certificate expires at which the operator starts to warn.
 const WARNING: i64 = 10 * 24 * 3600;
 
-/// What is known when listeners are planned.
+/// The inputs for planning listeners.
 pub struct Material<'a> {
-    /// The cluster's authority.
+    /// The cluster CA.
     pub authority: Option<&'a Authority>,
-    /// Why there is none that can be used.
+    /// Why there is no usable CA.
     pub broken: Option<&'a str>,
-    /// The Secrets that listeners name; none: there is no such Secret.
+    /// The Secrets that listeners refer to. None if a Secret does not exist.
     pub secrets: &'a BTreeMap<String, Option<Secret>>,
-    /// What brokers serve now.
+    /// The listener config that brokers currently serve.
     pub before: Option<&'a ServedListeners>,
-    /// Addresses for clients from outside, by listener.
+    /// External addresses, by listener name.
     pub outside: &'a BTreeMap<String, Outside>,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub now: i64,
 }
 
-/// What brokers are to serve.
+/// The result of planning listeners.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// The document for brokers.
+    /// The listener config for brokers.
     pub served: ServedListeners,
-    /// What clients are told in the status.
+    /// The entries of `status.listeners`.
     pub statuses: Vec<ListenerStatus>,
-    /// What is not as the KafkaCluster asks.
+    /// Problems to report.
     pub troubles: Vec<Trouble>,
-    /// When a certificate is to be looked at again, in seconds since 1970.
+    /// Unix time in seconds at which a certificate must be renewed.
     pub renewal: i64,
 }
 
-/// Something that is not as the KafkaCluster asks.
+/// A problem with a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// The reason, as a condition names it.
+    /// Condition reason.
     pub reason: &'static str,
-    /// What is wrong, and what to do.
+    /// What is wrong and how to fix it.
     pub message: String,
-    /// Whether a listener is not served at all.
+    /// Whether the problem disables the listener.
     pub is_unserved: bool,
 }
 
-/// A certificate with what is known of it.
+/// A server certificate and its private key.
 struct Shown {
     certificate: String,
     key: String,
-    /// What clients trust it by, where that is known.
+    /// The CA certificates that clients need to verify it, if known.
     authorities: Option<String>,
 }
 
-/// Names of the Secrets that a listener takes certificates from.
+/// Returns the names of the Secrets that a listener reads certificates from.
 pub fn secrets_of(listener: &Listener) -> Vec<&str> {
     let own = own_secret(listener).map(|own| own.secret_name.as_str());
     let trusted = listener.authentication.iter().flat_map(|how| &how.tls_trusted_certificates);
@@ -79,7 +80,8 @@ fn own_secret(listener: &Listener) -> Option<&CertificateAndKeySecret> {
     listener.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()
 }
 
-/// Plans every listener; one that is in trouble keeps what it has of what cannot be had anew.
+/// Plans all listeners. If part of a listener's new config is invalid, the previous value of that part is
+/// kept.
 pub fn plan(cluster: &Resolved, material: &Material<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {
@@ -136,8 +138,9 @@ pub fn plan(cluster: &Resolved, material: &Material<'_>) -> Plan {
     plan
 }
 
-/// How clients log in: as the listener says, or as it was before where nobody could. None where there was no login before: a
-/// listener that is to have one is never without.
+/// Returns the listener's authentication config, or the previous config if the new one is invalid. Returns
+/// None if there is no previous config, so that a listener that requires authentication is never served
+/// without it.
 fn authentication(
     listener: &Listener,
     before: Option<&ServedListener>,
@@ -161,10 +164,10 @@ impl Shown {
     }
 }
 
-/// The certificate that the cluster's authority signs, one for all brokers and listeners: the one that is in use as long as it is
-/// good and has all names.
+/// Returns the certificate signed by the cluster CA, which all brokers and listeners share. The current
+/// certificate is reused until it is due for renewal or lacks a name.
 fn signed_here(cluster: &Resolved, material: &Material<'_>, plan: &mut Plan) -> Result<Shown, String> {
-    let broken = || material.broken.unwrap_or("the cluster has no authority").to_owned();
+    let broken = || material.broken.unwrap_or("the cluster has no CA").to_owned();
     let authority = material.authority.ok_or_else(broken)?;
     let names = host_names(cluster, material);
     let authorities = Some(authority.certificates().to_owned());
@@ -185,13 +188,13 @@ fn signed_here(cluster: &Resolved, material: &Material<'_>, plan: &mut Plan) -> 
     Ok(Shown { certificate: made.certificate, key: made.key, authorities })
 }
 
-/// Every name by which clients may come.
+/// Returns every host name that clients may connect to.
 fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
     let (name, namespace) = (&cluster.name, &cluster.namespace);
     let bootstrap = names::bootstrap_service(name);
     let headless = names::headless_service(name);
     let mut all = BTreeSet::from([
-        // By kubectl port-forward.
+        // For `kubectl port-forward`.
         "localhost".to_owned(),
         bootstrap.clone(),
         format!("{bootstrap}.{namespace}"),
@@ -214,11 +217,12 @@ fn host_names(cluster: &Resolved, material: &Material<'_>) -> BTreeSet<String> {
         let found = outside.flat_map(|outside| outside.bootstrap.iter().chain(outside.brokers.values()));
         all.extend(found.filter_map(|found| found.host.clone()));
     }
-    // As a certificate gives them back: another spelling of an IPv6 address would have one signed in every round.
+    // Normalize addresses as a certificate does. A different spelling of an IPv6 address would cause a new
+    // certificate on every reconcile.
     all.into_iter().map(|name| name.parse::<std::net::IpAddr>().map_or(name, |ip| ip.to_string())).collect()
 }
 
-/// The certificate that the user brings.
+/// Reads a user-provided certificate.
 fn from_secret(
     own: &CertificateAndKeySecret,
     material: &Material<'_>,
@@ -227,14 +231,15 @@ fn from_secret(
     let name = &own.secret_name;
     let secret = material.secrets.get(name).and_then(Option::as_ref);
     let secret = secret
-        .ok_or_else(|| format!("there is no Secret {name}: make it, with a certificate and its key"))?;
+        .ok_or_else(|| format!("there is no Secret {name}: create it with a certificate and its key"))?;
     let entry = |key: &str| text(secret, key).ok_or_else(|| format!("the Secret {name} has no key {key}"));
     let (certificate, key) = (entry(&own.certificate)?, entry(&own.key)?);
     let given = judge(&certificate, &key, material.now)
-        .map_err(|why| format!("the certificate in the Secret {name} cannot be used: {why}"))?;
+        .map_err(|why| format!("invalid certificate in the Secret {name}: {why}"))?;
     if given.validity.end - material.now < WARNING {
         let message = format!(
-            "the certificate in the Secret {name} ends on {}, and clients refuse it from then on: renew it",
+            "the certificate in the Secret {name} expires on {}, after which clients will reject it: renew \
+             it",
             given.validity.last_day()
         );
         plan.troubles.push(Trouble { reason: "CertificateEnds", message, is_unserved: false });
@@ -242,8 +247,8 @@ fn from_secret(
     Ok(Shown { certificate, key, authorities: text(secret, "ca.crt").filter(|text| !text.is_empty()) })
 }
 
-/// What a broker shows on a listener, and what clients trust it by. What cannot be used is told, and the one before stays; `None`:
-/// there is none.
+/// Returns a listener's TLS config and the CA certificates for its clients. An invalid certificate is
+/// reported and the previous one is kept. Returns None if there is no previous certificate.
 fn tls(
     listener: &Listener,
     shown: Result<Shown, String>,
@@ -259,9 +264,9 @@ fn tls(
             let so = if is_unserved {
                 "the listener is not served"
             } else {
-                "the certificate before stays in use"
+                "the previous certificate stays in use"
             };
-            let message = format!("listener {name}: {why}; until then {so}");
+            let message = format!("listener {name}: {why}; until this is fixed, {so}");
             plan.troubles.push(Trouble { reason: "CertificateRefused", message, is_unserved });
             let before = before?;
             (before.certificate.clone(), before.key.clone(), None)
@@ -282,7 +287,8 @@ fn tls(
     Some((ServerCertificate { certificate, key, client_authorities }, authorities))
 }
 
-/// The certificates of `tlsTrustedCertificates`. `Err`: one cannot be used, which is told.
+/// Returns the certificates of `tlsTrustedCertificates`. If one is invalid, adds a problem to `plan` and
+/// returns `Err`.
 fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Result<Option<String>, ()> {
     let named = listener.authentication.iter().flat_map(|how| &how.tls_trusted_certificates);
     let mut all = String::new();
@@ -293,9 +299,7 @@ fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Res
             Some(None) => Err(format!("the Secret {secret_name} has no key {certificate}")),
             Some(Some(text)) => match judge_authorities(&text) {
                 Ok(_) => Ok(text),
-                Err(why) => {
-                    Err(format!("the certificates in the Secret {secret_name} cannot be used: {why}"))
-                }
+                Err(why) => Err(format!("invalid certificates in the Secret {secret_name}: {why}")),
             },
         };
         match found {
@@ -315,7 +319,7 @@ fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Res
     Ok(Some(all).filter(|all| !all.is_empty()))
 }
 
-/// What clients are told as the address of each broker: what the user gives, else what was found.
+/// Returns the advertised address of each broker: the configured address, or else the discovered one.
 fn addresses(
     cluster: &Resolved,
     listener: &Listener,
@@ -345,15 +349,16 @@ fn addresses(
         let service = crate::cluster::build::service_of_broker(cluster, listener, unknown);
         let why = match listener.kind {
             ListenerType::LoadBalancer => {
-                format!("no load balancer has given the Service {service} an address yet")
+                format!("the Service {service} has no load balancer address yet")
             }
             _ => format!(
-                "the address of broker {unknown}'s node is not known yet, or the operator may not read nodes"
+                "the address of broker {unknown}'s node is not known yet, or the operator has no permission \
+                 to read nodes"
             ),
         };
         let message = format!(
-            "listener {}: clients cannot be told where broker {unknown} is: {why}; or give advertisedHost in \
-             configuration.brokers",
+            "listener {}: broker {unknown} has no advertised address: {why}. To set it manually, use \
+             advertisedHost in configuration.brokers",
             listener.name
         );
         plan.troubles.push(Trouble { reason: "AddressUnknown", message, is_unserved: false });
@@ -361,7 +366,7 @@ fn addresses(
     all
 }
 
-/// What people see of a listener. `None` while nobody can say where clients begin.
+/// Returns a listener's status, or None while it has no bootstrap address.
 fn status(
     cluster: &Resolved,
     listener: &Listener,
@@ -380,7 +385,7 @@ fn status(
             let found =
                 found.filter_map(|found| Some(HostPort { host: found.host.clone()?, port: found.port? }));
             let found: Vec<HostPort> = found.collect();
-            // Addresses that were given, where nothing was found.
+            // Fall back to the configured broker addresses.
             if found.is_empty() { addresses.values().cloned().collect() } else { found }
         }
     };

@@ -1,4 +1,4 @@
-//! Where the brokers' pods are: what is behind the ports of a Service for clients from outside.
+//! Finds the brokers' pods, which are the endpoints of the external Services.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,27 +15,27 @@ use crate::cluster::validate::Resolved;
 use crate::context::Context;
 use crate::error::Error;
 
-/// How long the address of a node is believed.
+/// How long a node's address is cached.
 const FRESH: Duration = Duration::from_secs(600);
 
-/// A broker's pod that clients may be led to.
+/// A broker pod that clients can be routed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Broker id.
     pub broker: i32,
-    /// The pod's name.
+    /// Name of the pod.
     pub pod: String,
-    /// Its uid.
+    /// UID of the pod.
     pub uid: Option<String>,
-    /// Its addresses, one of each family.
+    /// The pod's addresses, one per IP family.
     pub addresses: Vec<IpAddr>,
-    /// Name of its node.
+    /// Name of the pod's node.
     pub node: String,
-    /// Whether the broker serves.
+    /// Whether the pod is ready.
     pub is_ready: bool,
 }
 
-/// Where the brokers are now: past every cache, for clients are led there.
+/// Lists the brokers' pods, bypassing the cache because clients are routed by the result.
 pub async fn find(context: &Context, cluster: &Resolved) -> Result<Vec<Place>, Error> {
     let pods = stateful_sets::list_pods(context, &cluster.namespace, &cluster.name).await?;
     let mut places: Vec<Place> = pods.iter().filter_map(|pod| read(&cluster.name, pod)).collect();
@@ -43,7 +43,7 @@ pub async fn find(context: &Context, cluster: &Resolved) -> Result<Vec<Place>, E
     Ok(places)
 }
 
-/// One that is to go is none any more: a client that came now would not be answered.
+/// Returns None for terminating pods, which might never respond to a new connection.
 fn read(cluster: &str, pod: &Pod) -> Option<Place> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
     if pod.metadata.deletion_timestamp.is_some()
@@ -63,12 +63,12 @@ fn read(cluster: &str, pod: &Pod) -> Option<Place> {
     })
 }
 
-/// Addresses of nodes, asked for now and then.
+/// A cache of node addresses.
 #[derive(Default)]
 pub struct Nodes(BTreeMap<String, (Instant, Option<String>)>);
 
 impl Nodes {
-    /// For each broker the address of its node, where that is known.
+    /// Returns the address of each broker's node, if known.
     pub async fn hosts(&mut self, context: &Context, places: &[Place]) -> BTreeMap<i32, String> {
         let api: Api<Node> = Api::all(context.client.clone());
         self.0.retain(|name, (read, _)| {
@@ -83,7 +83,7 @@ impl Nodes {
                     self.0.insert(place.node.clone(), (Instant::now(), addresses::of_node(&node)));
                 }
                 Err(error) => {
-                    tracing::warn!(node = place.node, %error, "the address of a node cannot be read");
+                    tracing::warn!(node = place.node, %error, "cannot read a node's address");
                 }
             }
         }

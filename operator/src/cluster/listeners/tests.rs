@@ -1,4 +1,4 @@
-//! What brokers are to serve, from KafkaClusters and Secrets as users write them.
+//! Tests of the listener config built from KafkaClusters and Secrets.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Secret, Service};
@@ -16,7 +16,7 @@ use crate::cluster::validate::Resolved;
 const NOW: i64 = 1_798_000_000;
 const DAY: i64 = 24 * 3600;
 
-/// What is around a cluster, and changes from one plan to the next.
+/// A cluster and the inputs that change between plans.
 struct Clusters {
     cluster: Resolved,
     authority: Authority,
@@ -38,7 +38,7 @@ impl Clusters {
         }
     }
 
-    /// The next plan, which is served from then on.
+    /// Computes the next plan and treats it as being served.
     fn plan(&mut self) -> Plan {
         let plan = plan(
             &self.cluster,
@@ -55,7 +55,7 @@ impl Clusters {
         plan
     }
 
-    /// A Secret as cert-manager and `kubectl create secret tls` make it.
+    /// Adds a Secret in the format of cert-manager and `kubectl create secret tls`.
     fn put(&mut self, name: &str, certificate: &str, key: &str) {
         let entry = |key: &str, text: &str| (key.to_owned(), ByteString(text.as_bytes().to_vec()));
         let data = [entry("tls.crt", certificate), entry("tls.key", key)].into();
@@ -99,7 +99,7 @@ fn one_certificate_with_every_name_serves_until_it_is_renewed() {
         HostPort { host: "demo-broker-2.ns.svc".to_owned(), port: 9092 }
     );
     let shown = clusters.shown("pods");
-    assert_eq!(shown.client_authorities, None, "clients are asked for no certificate");
+    assert_eq!(shown.client_authorities, None, "no client certificate is requested");
     assert_eq!(
         clusters.shown("certs").client_authorities.as_deref(),
         Some(clusters.authority.certificates())
@@ -115,7 +115,7 @@ fn one_certificate_with_every_name_serves_until_it_is_renewed() {
     assert_eq!(status.certificates, [clusters.authority.certificates()]);
     assert_eq!(status.token_endpoint.as_deref(), Some("https://demo-bootstrap.ns.svc:9093/token"));
     assert_eq!((&first.statuses[0].token_endpoint, &first.statuses[2].token_endpoint), (&None, &None));
-    // Nothing changes for most of a year, and the next certificate is there long before this one's end.
+    // Nothing changes for most of a year, and the certificate is renewed long before it expires.
     clusters.now = first.renewal - 1;
     assert_eq!(clusters.plan().served, first.served);
     clusters.now = first.renewal;
@@ -147,7 +147,11 @@ fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     assert_eq!(clusters.plan().served.listeners[0].tls, second.served.listeners[0].tls);
     clusters.cluster = cluster(listeners(json!(["kafka.example", "203.0.113.9", "2001:DB8:0::9"])));
     let signed = clusters.plan().served.listeners;
-    assert_eq!(clusters.plan().served.listeners[0].tls, signed[0].tls, "however an address is spelled");
+    assert_eq!(
+        clusters.plan().served.listeners[0].tls,
+        signed[0].tls,
+        "the spelling of an address does not matter"
+    );
     let shown = names(&clusters.shown("a"));
     assert!(["kafka.example", "203.0.113.9"].iter().all(|name| shown.iter().any(|has| has == name)));
     let before = clusters.shown("a");
@@ -158,7 +162,7 @@ fn another_broker_or_name_makes_another_certificate_and_fewer_do_not() {
     clusters.cluster.pools.pods = (0..1000).map(|id| (id, format!("demo-{id}"))).collect();
     clusters.cluster.spec = cluster(listeners(json!([]))).spec;
     clusters.plan();
-    assert!(names(&clusters.shown("a")).len() < 20, "clients take no endless certificate");
+    assert!(names(&clusters.shown("a")).len() < 20, "clients limit the certificate size");
 }
 
 #[test]
@@ -171,7 +175,7 @@ fn a_certificate_that_cannot_be_used_leaves_the_one_before() {
     let missing = clusters.plan();
     assert_eq!((reasons(&missing), missing.served.listeners.len()), (vec!["CertificateRefused"], 1));
     assert!(
-        missing.troubles[0].is_unserved && missing.troubles[0].message.contains("no Secret mine: make it")
+        missing.troubles[0].is_unserved && missing.troubles[0].message.contains("no Secret mine: create it")
     );
     let company = Authority::generate("company", NOW).unwrap();
     let good = company.sign_server(&["kafka.example".to_owned()], NOW).unwrap();
@@ -192,9 +196,9 @@ fn a_certificate_that_cannot_be_used_leaves_the_one_before() {
             "{says}"
         );
         let message = &refused.troubles[0].message;
-        assert!(message.contains(says) && message.contains("before stays"), "{message}");
+        assert!(message.contains(says) && message.contains("previous certificate stays"), "{message}");
     }
-    // Nobody renews it.
+    // The certificate is about to expire.
     clusters.put("mine", &good.certificate, &good.key);
     clusters.now = good.validity.end - 5 * DAY;
     assert_eq!(reasons(&clusters.plan()), ["CertificateEnds"]);
@@ -219,7 +223,7 @@ fn authorities_of_clients_and_issuers_come_from_secrets() {
     assert_eq!(clusters.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
     clusters.secrets.insert("company".to_owned(), None);
     assert_eq!(reasons(&clusters.plan()), ["CertificateRefused", "CertificateRefused"]);
-    assert_eq!(clusters.shown("a").client_authorities, Some(both), "those before stay");
+    assert_eq!(clusters.shown("a").client_authorities, Some(both), "the previous CAs are kept");
     assert_eq!(clusters.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
 }
 
@@ -242,7 +246,7 @@ fn a_way_to_log_in_that_is_none_leaves_the_one_before() {
     assert_eq!(clusters.served("a").authentication, before);
 }
 
-/// The Service of a listener as the API server has it.
+/// Returns a listener's Service as the API server would.
 fn service(status: Value) -> Service {
     let port = |name: &str, number: u16| json!({ "name": name, "port": number, "nodePort": 20_000 + number });
     let brokers = (0..3).map(|broker| port(&format!("tcp-broker-{broker}"), 9095 + broker));

@@ -1,5 +1,6 @@
-//! The right to have the API server judge tokens: a cluster whose clients are ServiceAccounts needs it, and it is given for all
-//! namespaces or not at all. Where the operator may not give it, brokers check tokens by the API server's keys.
+//! Grants brokers permission to create TokenReviews, which they need to authenticate ServiceAccounts. The
+//! permission can only be granted cluster-wide. If the operator may not grant it, brokers verify tokens with
+//! the API server's public keys.
 
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, RoleRef, Subject};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -14,29 +15,29 @@ use crate::cluster::validate::Resolved;
 use crate::context::Context;
 use crate::error::Error;
 
-/// Kubernetes' own role for whoever asks who somebody is.
+/// The built-in ClusterRole for delegated authentication.
 const ROLE: &str = "system:auth-delegator";
-/// How the bindings' names begin.
+/// Name prefix of the ClusterRoleBindings.
 const PREFIX: &str = "milena:";
 
-/// Whether the binding is there, as far as this process knows.
+/// The state of the binding, as far as this process knows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub enum Memory {
-    /// Not looked at yet.
+    /// Not checked yet.
     #[default]
     Unknown,
-    /// It is there, or cannot be made.
+    /// The binding exists, or the operator may not create it.
     Settled,
-    /// It is not there.
+    /// The binding does not exist.
     Absent,
 }
 
-/// Of a name that no other cluster has.
+/// Returns a binding name that is unique across namespaces and clusters.
 fn name_of(namespace: &str, cluster: &str) -> String {
     format!("{PREFIX}{namespace}:{cluster}")
 }
 
-/// Gives the brokers the right where they need it, and takes it away where they do not.
+/// Grants the permission if the brokers need it, and revokes it otherwise.
 pub async fn bind(context: &Context, cluster: &Resolved, memory: &mut Memory) -> Result<(), Error> {
     let mut ways =
         cluster.spec.listeners.iter().flatten().filter_map(|listener| listener.authentication.as_ref());
@@ -58,8 +59,8 @@ pub async fn bind(context: &Context, cluster: &Resolved, memory: &mut Memory) ->
                 namespace = cluster.namespace,
                 cluster = cluster.name,
                 reason,
-                "brokers check tokens of ServiceAccounts by the API server's keys, and notice later that one was taken back: the \
-                 operator may not let them ask"
+                "cannot grant brokers permission to create TokenReviews; they will verify ServiceAccount \
+                 tokens with the API server's keys and detect revoked tokens later"
             );
         }
         Err(error) => return Err(error),
@@ -70,9 +71,9 @@ pub async fn bind(context: &Context, cluster: &Resolved, memory: &mut Memory) ->
 
 fn binding(cluster: &Resolved) -> ClusterRoleBinding {
     let mut metadata = crate::cluster::build::metadata(cluster, name_of(&cluster.namespace, &cluster.name));
-    // It is in no namespace, and what is in one cannot own it.
+    // A cluster-scoped object cannot have a namespaced owner.
     (metadata.namespace, metadata.owner_references) = (None, None);
-    // Argo CD would prune what has the label of an instance and no owner.
+    // Argo CD would prune an object that has the instance label and no owner.
     metadata.labels.get_or_insert_default().remove(names::APP_INSTANCE);
     ClusterRoleBinding {
         metadata,
@@ -90,30 +91,30 @@ fn binding(cluster: &Resolved) -> ClusterRoleBinding {
     }
 }
 
-/// Takes the right away. What fails is tried again in the next round.
+/// Revokes the permission. Failures are retried in the next reconcile.
 pub async fn unbind(context: &Context, namespace: &str, cluster: &str, memory: &mut Memory) {
     if *memory == Memory::Absent || context.may_write().is_err() {
         return;
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let name = name_of(namespace, cluster);
-    // Nothing is written where there is none: a cluster without listeners causes no writes.
+    // Read first, so that a cluster without listeners causes no writes.
     let result = match within(api.get_opt(&name)).await {
         Ok(Some(binding)) => empty(&api, &binding).await,
         Ok(None) => Ok(()),
         Err(error) => Err(error),
     };
     match result {
-        // Without the right to look there was none to make one.
+        // An operator that may not read bindings cannot have created one.
         Ok(()) | Err(Error::NotFound | Error::Refused(_)) => *memory = Memory::Absent,
         Err(error) => {
-            tracing::debug!(name, %error, "a ClusterRoleBinding could not be taken back; trying again")
+            tracing::debug!(name, %error, "failed to revoke a ClusterRoleBinding; retrying")
         }
     }
 }
 
-/// Has a binding bind nobody. It goes, too, where the operator may delete it; the chart does not let it, for that would be the right to
-/// delete any.
+/// Removes all subjects from a binding, and deletes it if permitted. The chart does not permit that, because
+/// it would allow deleting any ClusterRoleBinding.
 async fn empty(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> Result<(), Error> {
     if binding.subjects.iter().flatten().next().is_none() {
         return Ok(());
@@ -129,14 +130,15 @@ async fn empty(api: &Api<ClusterRoleBinding>, binding: &ClusterRoleBinding) -> R
     }
 }
 
-/// Takes the right away from brokers whose KafkaCluster went while no operator ran: what is in no namespace does not go with it.
+/// Revokes the bindings of KafkaClusters that were deleted while no operator was running. Cluster-scoped
+/// objects are not garbage collected with them.
 pub async fn sweep(context: Context) {
     if !context.working().await {
         return;
     }
     let api: Api<ClusterRoleBinding> = Api::all(context.client.clone());
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
-    // Without the right to look there was none to make one.
+    // An operator that may not read bindings cannot have created one.
     let Ok(found) = within(api.list(&ours)).await else { return };
     for binding in found {
         let name = binding.name_any();
@@ -149,7 +151,7 @@ pub async fn sweep(context: Context) {
             && context.may_write().is_ok()
             && let Err(error) = empty(&api, &binding).await
         {
-            tracing::warn!(name, %error, "a ClusterRoleBinding whose KafkaCluster is gone could not be taken back");
+            tracing::warn!(name, %error, "failed to revoke the ClusterRoleBinding of a deleted KafkaCluster");
         }
     }
 }

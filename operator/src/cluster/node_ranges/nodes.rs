@@ -1,4 +1,4 @@
-//! From nodes to ranges of addresses by zone. Pure.
+//! Derives the address ranges of each zone from Nodes. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,23 +9,23 @@ use milena_crds::zones::{AddressRange, RangesByZone};
 
 use crate::api::ZONE_LABEL;
 
-/// Half of what the annotations of an object may have: the keys of brokers are there, too.
+/// Half of the size limit for an object's annotations. The rest is left for the brokers' keys.
 const MAX_ANNOTATION_BYTES: usize = 128 * 1024;
 
 /// Nodes that have a zone, by name.
 pub type Nodes = BTreeMap<String, ZonedNode>;
 
-/// What a node says of addresses.
+/// The zone and addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZonedNode {
     zone: String,
     pod_ranges: BTreeSet<AddressRange>,
-    /// Its own, which pods in its network have, and those that it masquerades.
+    /// The node's own addresses, used by host-network pods and for masqueraded traffic.
     addresses: BTreeSet<AddressRange>,
 }
 
 impl ZonedNode {
-    /// Of that node. What cannot be read is left out.
+    /// Reads a Node, skipping values that cannot be parsed.
     pub fn of(node: &Node) -> Self {
         let pod_ranges =
             node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
@@ -42,8 +42,8 @@ impl ZonedNode {
     }
 }
 
-/// Whether pods have their addresses from their nodes' ranges, judged by these with their nodes; none where they do not tell.
-/// Calico and Cilium may hand out addresses of their own, whatever nodes say.
+/// Returns whether `pods` got their addresses from their nodes' pod CIDRs, or None if that cannot be
+/// determined. Calico and Cilium may assign addresses that ignore the pod CIDRs.
 pub fn are_pod_ranges_true(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<bool> {
     let verdicts = pods.iter().filter_map(|(node, address)| {
         let node = nodes.get(node).filter(|node| !node.pod_ranges.is_empty())?;
@@ -53,7 +53,8 @@ pub fn are_pod_ranges_true(nodes: &Nodes, pods: &[(String, IpAddr)]) -> Option<b
     verdicts.min()
 }
 
-/// The text that brokers are told; empty where nodes are not in several zones. What finds no room in it is left out.
+/// Returns the annotation value, which is empty unless the nodes span several zones. Ranges beyond the size
+/// limit are omitted.
 pub fn annotation(nodes: &Nodes, with_pod_ranges: bool) -> String {
     let zoned = || nodes.values().filter(|node| !node.zone.is_empty());
     if zoned().map(|node| &node.zone).collect::<BTreeSet<_>>().len() < 2 {
@@ -79,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// Node `n<number>`.
+    /// Returns the node `n<number>`.
     fn node(number: u16, zone: &str) -> (String, ZonedNode) {
         let [high, low] = number.to_be_bytes();
         let pods = format!("10.{high}.{low}.0/24");

@@ -1,4 +1,4 @@
-//! The brokers' pods: how they are written, and how they are read.
+//! Tests of building and reading the brokers' pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use milena_controller::roll::{Pod as Known, Stage};
@@ -128,7 +128,7 @@ fn the_operators_pull_secrets_follow_the_clusters_own() {
     );
 }
 
-/// A StatefulSet whose pods run with revision `new`, as far as `updated` says.
+/// Returns a StatefulSet with `updated` pods at the revision `new`.
 fn rolling(updated: i32, available: i32) -> DynamicObject {
     let mut set = stateful_set(small());
     set.data["status"] = json!({
@@ -153,7 +153,7 @@ fn pods_are_seen_as_they_are() {
         pod(0, "old", "True", None),
         pod(1, "new", "False", None),
         pod(2, "old", "True", Some("2026-01-01T00:11:30Z")),
-        // About to go, for the cluster has become smaller.
+        // About to be removed by a scale-down.
         pod(3, "old", "True", None),
     ];
     let pods = live([rolling(1, 1)]).read_pods(&found, now.parse().unwrap());
@@ -171,6 +171,6 @@ fn pods_are_seen_as_they_are() {
 fn a_roll_is_due_while_pods_are_of_an_earlier_revision() {
     let is_due = |set| live([set]).have_old_pods();
     assert!(is_due(rolling(0, 3)) && is_due(rolling(2, 3)));
-    // The StatefulSet's own current revision stays behind where it replaces no pods.
+    // With `OnDelete`, the StatefulSet's `currentRevision` is never updated.
     assert!(!is_due(rolling(3, 3)) && !is_due(stateful_set(small())));
 }

@@ -1,4 +1,4 @@
-//! Pools, and brokers that stay while they hold partitions.
+//! Tests of pools, and of keeping brokers that hold partitions.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn large(first: i32, brokers: i32) -> Value {
     json!([{ "name": "large", "firstId": first, "brokers": brokers }])
 }
 
-/// The cluster that ran by `before`, with partitions on these brokers, once it says `after`.
+/// Validates the spec `after` for a cluster that runs the spec `before` and has partitions on `in_use`.
 fn changed(before: Value, in_use: &[i32], after: Value) -> Result<Resolved, Invalid> {
     let sets = objects(before).into_iter().filter(|one| one.resource.kind == "StatefulSet");
     let in_use = in_use.iter().copied().collect();

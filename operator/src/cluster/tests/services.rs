@@ -1,9 +1,9 @@
-//! Services for clients from outside, and their endpoints.
+//! Tests of external Services and their endpoints.
 
 use super::*;
 use crate::cluster::listeners::{Place, Prepared};
 
-/// The objects of a cluster whose broker 0 serves and whose broker 1 starts, with addresses of both families.
+/// Builds the objects of a dual-stack cluster whose broker 0 is ready and whose broker 1 is starting.
 fn served(spec: Value) -> Vec<Desired> {
     let place = |broker: i32, is_ready| Place {
         broker,
@@ -82,7 +82,7 @@ fn traffic_that_stays_on_its_node_takes_a_load_balancer_for_each_broker() {
         assert_eq!(spec["selector"]["statefulset.kubernetes.io/pod-name"], pod);
     }
     assert_eq!(slices(&all), ["bootstrap"]);
-    // Clients of node ports are sent to the broker's own node.
+    // NodePort clients are sent to the broker's own node.
     let spec = &find(&with_listener("nodeport", local), "Service", "demo-external").data["spec"];
     assert_eq!((spec["ports"].as_array().unwrap().len(), spec.get("loadBalancerClass")), (3, None));
 }

@@ -1,5 +1,5 @@
-//! A new operator restarts no broker. `operator/tests/releases` has what the operator of each release has made of one KafkaCluster,
-//! as the API server keeps it.
+//! Checks that an operator upgrade restarts no broker. `operator/tests/releases` has the objects that each
+//! release created for one KafkaCluster, as stored by the API server.
 
 use super::*;
 use crate::cluster::diff::contains;
@@ -12,7 +12,7 @@ const RELEASES: [(&str, &str); 3] = [
     ("0.2.0", include_str!("../../../tests/releases/0.2.0.json")),
 ];
 
-/// A cluster's spec, and the two objects that say how its pods are made.
+/// A cluster's spec and the two objects that define its pods.
 #[derive(Clone, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Made {
@@ -26,12 +26,12 @@ impl Made {
         serde_json::from_str(release).unwrap()
     }
 
-    /// What this operator applies over them, after a change of the cluster.
+    /// Returns the objects that this operator applies after `change`.
     fn after(&self, change: impl FnOnce(&mut Resolved)) -> Self {
         let sets = live([self.stateful_set.clone()]);
         let mut cluster =
             validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
-        // An installation may have had them all along, for the operator's own pod.
+        // An installation may always have had pull Secrets for the operator's own pod.
         cluster.defaults.pull_secrets = vec!["registry".to_owned()];
         let before = Record::read(&cluster, Some(&self.config_map), &sets).unwrap();
         cluster.record.images = before.images.clone();
@@ -55,7 +55,7 @@ impl Made {
     }
 }
 
-/// Takes out what the API server fills in.
+/// Removes the defaults that the API server fills in.
 fn without_defaults(value: &mut Value) {
     const DEFAULTS: [&str; 10] = [
         "creationTimestamp",
@@ -87,10 +87,10 @@ fn the_template_of_each_release_stays_as_it_is() {
         without_defaults(&mut template);
         let once = released.after(|_| ());
         assert_eq!(*once.template(), template, "{name}");
-        assert_eq!(*once.after(|_| ()).template(), template, "{name}, by its record");
+        assert_eq!(*once.after(|_| ()).template(), template, "{name}, with a rollout record");
         let running =
             once.after(|cluster| drop(cluster.spec.config.insert("log.retention.ms".to_owned(), "1".into())));
-        assert_eq!(*running.template(), template, "{name}, with a setting that brokers take while they run");
+        assert_eq!(*running.template(), template, "{name}, with a dynamic config key");
     }
 }
 

@@ -1,84 +1,84 @@
-//! Which image the brokers' pods are made with. Pure.
+//! Decides which image the brokers' pods use. Does no I/O.
 
 use serde::{Deserialize, Serialize};
 
 /// The images of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Images {
-    /// The one in the pod templates.
+    /// The image in the pod templates.
     pub current: String,
-    /// The last one that all brokers had, and served with.
+    /// The last image that all brokers ran successfully.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub good: Option<String>,
-    /// The one that brokers went back from.
+    /// The image that was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed: Option<Failed>,
 }
 
-/// An attempt that failed.
+/// A failed upgrade attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Failed {
     image: String,
-    /// What the annotation `milena.dev/retry-upgrade` said then.
+    /// The value of the annotation `milena.dev/retry-upgrade` at the time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry: Option<String>,
 }
 
 impl Images {
-    /// Those of brokers that all have this one.
+    /// Returns the images of a cluster whose brokers all have `image`.
     pub fn running(image: &str, has_served: bool) -> Self {
         Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), failed: None }
     }
 
-    /// Whether brokers have begun to take an image that not all of them serve with yet.
+    /// Returns whether an upgrade has started and not finished.
     pub fn is_upgrading(&self) -> bool {
         self.good.as_ref().is_some_and(|good| *good != self.current)
     }
 }
 
-/// What is asked for, and how things stand.
+/// The desired image and the state of the brokers.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// The image that brokers are to have.
+    /// The desired image.
     pub image: &'a str,
     /// The annotation `milena.dev/retry-upgrade`.
     pub retry: Option<&'a str>,
-    /// A broker with the current image has not been in sync for too long.
+    /// Whether a broker with the current image has been out of sync for too long.
     pub is_overdue: bool,
-    /// A broker serves, and all have the current image.
+    /// Whether at least one broker is ready and all have the current image.
     pub has_served: bool,
 }
 
-/// How many brokers there are to be, and while an upgrade is under way, how far they are.
+/// Broker counts. `taken` and `in_sync` are only set during an upgrade.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Brokers {
-    /// All.
+    /// The desired number of brokers.
     pub wanted: usize,
-    /// Those that have the current image.
+    /// Brokers that have the current image.
     pub taken: usize,
-    /// Those of them that serve and have caught up.
+    /// Brokers that have the current image, are ready and have caught up.
     pub in_sync: usize,
 }
 
-/// The reason and the message of a wait.
+/// The condition reason and message of a waiting upgrade.
 pub type Wait = (&'static str, String);
 
-/// How far an upgrade is.
+/// The phase of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// There is none.
+    /// No upgrade is pending.
     Done,
-    /// It may not begin, or go on.
+    /// The upgrade may not start or continue yet.
     Waiting(Wait),
     /// No broker is in sync with the new image yet.
     FirstBroker,
-    /// The others follow.
+    /// The remaining brokers are being upgraded.
     Rolling,
-    /// The first broker went back.
+    /// The first broker was rolled back.
     RolledBack,
 }
 
-/// The images from now on. `must_wait` is asked only where brokers are to restart for an image.
+/// Returns the new images and the phase. `must_wait` is only called if brokers have to restart for an image.
 pub fn decide(
     before: &Images,
     asked: &Asked<'_>,
@@ -86,14 +86,15 @@ pub fn decide(
     must_wait: impl FnOnce() -> Option<Wait>,
 ) -> (Images, Progress) {
     let attempt = Failed { image: asked.image.to_owned(), retry: asked.retry.map(str::to_owned) };
-    // An annotation that is taken out asks for nothing.
+    // Removing the annotation does not request a retry.
     let has_failed =
         |failed: &Failed| failed.image == asked.image && (asked.retry.is_none() || *failed == attempt);
     if before.failed.as_ref().is_some_and(has_failed) {
         return (before.clone(), Progress::RolledBack);
     }
     let is_current = before.current == asked.image;
-    // Nothing is lost where no broker has ever served, or none is to run; and the way back is open at any hour.
+    // Nothing is at risk if no broker has ever been ready or none should run. A rollback is allowed at any
+    // time.
     let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
         return (Images::running(asked.image, is_current && asked.has_served), Progress::Done);
     };
@@ -146,7 +147,11 @@ mod tests {
         }
         let done = (Images::running("new", true), Progress::Done);
         assert_eq!(decide(&begun, &NEW, of_three(3, 3), closed), done);
-        assert_eq!(decide(&begun, &OVERDUE, of_three(3, 2), closed), done, "one is down for its own reason");
+        assert_eq!(
+            decide(&begun, &OVERDUE, of_three(3, 2), closed),
+            done,
+            "one broker is down for an unrelated reason"
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What the claims of a pool are like, and what is to be done about it. Pure.
+//! Inspects the PVCs of a pool and decides what to change. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,55 +11,56 @@ use super::of_pod;
 use crate::cluster::pools::Pool;
 use crate::cluster::quantity;
 
-/// A kubelet that can grow a mounted file system has done so by then.
+/// Time within which a kubelet that supports online expansion has grown a mounted file system.
 const ONLINE_RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_secs(120);
-/// Kubernetes lets a claim ask for less again only while that is more than its volume has.
+/// Smallest expansion in bytes. Kubernetes only allows lowering a PVC's request to a value above its current
+/// capacity.
 const LEAST_GROWTH: u128 = 1024 * 1024;
 
-/// What a claim template says.
+/// The size and class of a claim template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Like {
-    /// A quantity.
+    /// Size as a Kubernetes quantity.
     pub size: String,
-    /// None: the default class.
+    /// StorageClass, or None for the default class.
     pub class: Option<String>,
 }
 
 impl Like {
-    /// Its size.
+    /// Returns the size in bytes.
     pub fn bytes(&self) -> Option<u128> {
         quantity::bytes(&self.size)
     }
 }
 
-/// A claim that is to ask for another size.
+/// A change to a PVC's requested size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resize {
-    /// Its name.
+    /// Name of the PVC.
     pub claim: String,
-    /// A quantity.
+    /// New size as a Kubernetes quantity.
     pub size: String,
-    /// That is more than it asks for now.
+    /// Whether the new size is larger than the current request.
     pub is_growth: bool,
 }
 
-/// The claims of one pool.
+/// The state of one pool's PVCs.
 #[derive(Debug, Default)]
 pub struct Survey {
-    /// Those that are to ask for another size.
+    /// PVCs whose requested size must change.
     pub resize: Vec<Resize>,
-    /// Every broker has volumes as large as the live template says.
+    /// Whether every broker's volumes are at least as large as the live template.
     pub have_template_size: bool,
-    /// Which are smaller than they are to be, and what is waited for.
+    /// A message about volumes that are still too small, and what they wait for.
     pub growing: Option<String>,
-    /// Brokers whose file systems grow only at a restart, and since when they wait for it.
+    /// Brokers that must restart for their file systems to grow, and since when they have been waiting.
     pub to_restart: BTreeMap<i32, Timestamp>,
-    /// Which are of another class than the pool says, and how they get there.
+    /// A message about volumes with a different StorageClass than the pool, and how to migrate them.
     pub of_other_class: Option<String>,
 }
 
 impl Survey {
-    /// Looks at the claims of a pool, which are among `all`; its StatefulSet has that `template` so far.
+    /// Inspects the pool's PVCs among `all`. `template` is the claim template of the live StatefulSet.
     pub fn of(pool: &Pool, template: Option<&Like>, all: &[PersistentVolumeClaim], now: Timestamp) -> Self {
         let (wanted, in_template) = (quantity::bytes(&pool.storage.size.0), template.and_then(Like::bytes));
         let mut survey = Self { have_template_size: true, ..Self::default() };
@@ -70,7 +71,7 @@ impl Survey {
             for claim in of_pod(all, &pod) {
                 let (asks, has) = (requested(claim), capacity(claim));
                 survey.have_template_size &= has >= in_template;
-                // One without a volume cannot change, and one that goes need not.
+                // An unbound PVC cannot be resized, and a terminating PVC does not need to be.
                 let Some(bytes) = has.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
                     continue;
                 };
@@ -78,7 +79,7 @@ impl Survey {
                 if has < wanted && asks < wanted {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
                 } else if has < asks && wanted < asks && asks == in_template {
-                    // Not one that another program has grown.
+                    // The request equals the template, so it was not raised by another controller.
                     let least = wanted.unwrap_or(0).max(bytes.saturating_add(LEAST_GROWTH));
                     survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {
@@ -101,8 +102,9 @@ impl Survey {
         survey.of_other_class = pool.storage.storage_class_name.as_ref().filter(|_| !other_class.is_empty()).map(|class| {
             let ids = other_class.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
             format!(
-                "{}.storageClassName is {class}, which new volumes get; those of broker {ids} are of another class. To \
-                 replace them one by one, annotate the KafkaCluster with {}={ids}",
+                "{}.storageClassName is {class}, which only applies to new volumes; the volumes of broker \
+                 {ids} have a different class. To replace them one by one, annotate the KafkaCluster with \
+                 {}={ids}",
                 pool.storage_field,
                 names::REPLACE_BROKERS
             )
@@ -118,24 +120,26 @@ fn describe_growth(pool: &Pool, first: &PersistentVolumeClaim, count: usize) -> 
     let (name, field) = (first.name_any(), &pool.storage_field);
     let why = match failure {
         Some(failure) => {
-            format!("{name} fails to grow: {failure}; a smaller {field}.size takes the request back")
+            format!("{name} cannot be expanded: {failure}; lower {field}.size to cancel the request")
         }
         None if restart_awaited_since(first).is_some() => {
-            format!("{name} waits for its file system to grow; its broker restarts for that if need be")
+            format!(
+                "{name} is waiting for its file system to be resized; its broker will restart if necessary"
+            )
         }
-        None => format!("{name} waits for its storage class (kubectl describe pvc {name})"),
+        None => format!("{name} is waiting for the storage provider (kubectl describe pvc {name})"),
     };
     format!("{count} volumes are smaller than {}: {why}", pool.storage.size.0)
 }
 
-/// Since when the volume has grown and its file system has not.
+/// Returns since when a file system resize has been pending.
 fn restart_awaited_since(claim: &PersistentVolumeClaim) -> Option<Timestamp> {
     let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let pending = conditions.find(|one| one.type_ == "FileSystemResizePending" && one.status == "True")?;
     Some(pending.last_transition_time.as_ref()?.0)
 }
 
-/// Whether the claim is as that template makes them, has no volume, and is not meant for a certain one.
+/// Returns whether a PVC matches the template, is unbound, and asks for no particular volume or data source.
 pub fn is_unbound_copy(claim: &PersistentVolumeClaim, template: &Like) -> bool {
     claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.as_deref().is_none_or(str::is_empty)
@@ -188,12 +192,20 @@ mod tests {
     fn claims_grow_and_take_back_what_was_not_reached() {
         for (wanted, template, asks, has, resize, is_reached, why) in [
             ("2Gi", "1Gi", "1Gi", Some("1Gi"), Some(("2Gi", true)), true, "it grows"),
-            ("2Gi", "1Gi", "1Gi", Some("5Gi"), None, true, "its volume is larger than it asked for"),
+            ("2Gi", "1Gi", "1Gi", Some("5Gi"), None, true, "its volume is larger than requested"),
             ("2Gi", "1Gi", "1Gi", None, None, false, "it has no volume"),
-            ("1Gi", "2Gi", "2Gi", Some("2Gi"), None, true, "none shrinks"),
+            ("1Gi", "2Gi", "2Gi", Some("2Gi"), None, true, "volumes do not shrink"),
             ("2Gi", "9Ti", "9Ti", Some("1Gi"), Some(("2147483648", false)), false, "less growth"),
-            ("1Gi", "9Ti", "9Ti", Some("1Gi"), Some(("1074790400", false)), false, "as little as may be"),
-            ("1Gi", "1Gi", "3Gi", Some("1Gi"), None, true, "another program grows it"),
+            (
+                "1Gi",
+                "9Ti",
+                "9Ti",
+                Some("1Gi"),
+                Some(("1074790400", false)),
+                false,
+                "smallest allowed request",
+            ),
+            ("1Gi", "1Gi", "3Gi", Some("1Gi"), None, true, "another controller is expanding it"),
         ] {
             let survey = survey(json!({ "size": wanted }), template, claim(asks, has, json!([])));
             let found = survey.resize.first().map(|resize| (resize.size.as_str(), resize.is_growth));
@@ -212,9 +224,14 @@ mod tests {
             with("FileSystemResizePending", long_ago).to_restart,
             [(0, long_ago.parse().unwrap())].into()
         );
-        assert!(with("FileSystemResizePending", NOW).to_restart.is_empty(), "the kubelet has its time");
+        assert!(
+            with("FileSystemResizePending", NOW).to_restart.is_empty(),
+            "online expansion may still finish"
+        );
         let failed = with("ControllerResizeError", long_ago);
-        assert!(failed.to_restart.is_empty() && failed.growing.unwrap().contains("fails to grow: too large"));
+        assert!(
+            failed.to_restart.is_empty() && failed.growing.unwrap().contains("cannot be expanded: too large")
+        );
     }
 
     #[test]
@@ -234,7 +251,7 @@ mod tests {
     fn only_a_claim_that_cannot_hold_anything_may_go() {
         let unbound = claim("1Gi", None, json!([]));
         assert!(is_unbound_copy(&unbound, &like("1024Mi")));
-        assert!(!is_unbound_copy(&unbound, &like("2Gi")), "a person made it");
+        assert!(!is_unbound_copy(&unbound, &like("2Gi")), "a user created it");
         assert!(!is_unbound_copy(&claim("1Gi", Some("1Gi"), json!([])), &like("1Gi")));
         let mut restored = unbound;
         let snapshot = json!({ "kind": "VolumeSnapshot", "name": "yesterday" });

@@ -21,7 +21,7 @@ fn values(password: &str) -> Values {
     [(reference, Ok(Found::new("uid", password.as_bytes())))].into()
 }
 
-/// The connector's state, then those of its tasks.
+/// Builds a status from space-separated states: first the connector's, then its tasks'.
 fn seen(states: &str) -> Seen {
     let mut parts = states.split(' ').map(|state| Part { state: state.to_owned(), ..Part::default() });
     Seen { connector: parts.next().unwrap(), tasks: parts.collect(), kind: None }
@@ -37,7 +37,7 @@ fn settings_name_secrets_and_change_with_them() {
     assert_eq!(settings["url"], "x://u:${milena:/mnt/milena/secrets:db_password}@h");
     let plain = ["topics", "port", "other", "name", "tasks.max"].map(|name| settings[name].as_str());
     assert_eq!(plain, ["a,b", "5432", "${env:A}", "orders", "2"]);
-    assert_eq!(settings, of("sesame\n"), "the end of the line is no part of it");
+    assert_eq!(settings, of("sesame\n"), "a trailing newline is ignored");
     assert_ne!(settings, of("another"));
     assert!(
         decide::settings(&connector, None).unwrap().0["url"].contains("${secrets:"),
@@ -137,7 +137,7 @@ fn pauses_between_restarts_grow_and_are_forgotten() {
     let after = |count| Restarts { count, last: Some(last) };
     let pause = |count| after(count).next(None).unwrap().duration_since(last).as_secs();
     assert_eq!([1, 2, 3, 6, 7, i32::MAX].map(pause), [10, 20, 40, 320, 600, 600]);
-    assert!(Restarts::default().next(None).unwrap() < last, "the first comes at once");
+    assert!(Restarts::default().next(None).unwrap() < last, "the first restart is immediate");
     let policy =
         |enabled, max_restarts| after(3).next(Some(&AutoRestart { enabled, max_restarts })).is_some();
     assert_eq!([policy(false, None), policy(true, Some(3)), policy(true, Some(4))], [false, false, true]);
@@ -152,15 +152,15 @@ fn a_request_counts_once_and_one_that_cannot_be_read_stops_nothing() {
     let entry = json!({ "partition": { "file": "a#1" }, "offset": null });
     let altered = Some(Action::AlterOffsets(json!({ "offsets": [entry] })));
     for (annotation, text, action, said) in [
-        (RESET_OFFSETS, "done".to_owned(), None, "carried out before"),
+        (RESET_OFFSETS, "done".to_owned(), None, "already processed"),
         (RESET_OFFSETS, "done#2".to_owned(), Some(Action::ResetOffsets), ""),
         (RESET_OFFSETS, "false".to_owned(), None, ""),
         (RESTART_TASK, "1#2".to_owned(), Some(Action::RestartTask(1)), ""),
-        (RESTART_TASK, "all".to_owned(), None, "number of a task"),
+        (RESTART_TASK, "all".to_owned(), None, "task id"),
         (ALTER_OFFSETS, format!("[{entry}]#2"), altered.clone(), ""),
         (ALTER_OFFSETS, format!("{{\"offsets\": [{entry}]}}"), altered.clone(), ""),
         (ALTER_OFFSETS, entry.to_string(), altered, ""),
-        (ALTER_OFFSETS, "[{\"partition\": {}}]".to_owned(), None, "takes JSON"),
+        (ALTER_OFFSETS, "[{\"partition\": {}}]".to_owned(), None, "must be JSON"),
     ] {
         let mut connector: KafkaConnector = object(
             "a",

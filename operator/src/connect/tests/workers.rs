@@ -13,7 +13,7 @@ fn connect(more: &str) -> KafkaConnect {
     object("work", &format!("spec: {{cluster: demo, image: a, {more}}}"))
 }
 
-/// With a listener for each of these ways, which is named after it.
+/// Returns a cluster with one listener per authentication type, named after the type.
 fn cluster(ways: &[&str]) -> KafkaCluster {
     let listener = |way: &&str| {
         let login = (*way != "open").then(|| json!({ "type": way }));

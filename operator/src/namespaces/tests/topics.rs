@@ -1,4 +1,4 @@
-//! Decisions for topics.
+//! Tests of the topic plan.
 
 use milena_controller::TopicIdUse;
 use milena_crds::names;
@@ -15,7 +15,7 @@ fn naming_id() -> String {
     format!("{{metadata: {{annotations: {{{}: {ID}}}}}, {NEW}}}", names::TOPIC_ID)
 }
 
-/// The delegate of the topic `a`, which has partitions.
+/// Returns the delegate of the topic `a`, which has partitions.
 fn served(of: &str, fields: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<KafkaTopic>> {
     let status = format!("{{cluster: demo, topicName: a, partitions: 1, topicId: {ID}}}");
     delegate(of, &format!("{{spec: {{cluster: demo, topicName: a, {fields}}}, status: {status}}}"), edit)
@@ -32,7 +32,7 @@ fn one_original_gets_a_name() {
     assert_eq!(words(&jobs), ["create", "NameTaken"]);
     assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
 
-    // A client has deleted the topic: it is not the turn of one that has waited for longer.
+    // A client deleted the topic. The previous holder keeps the name, even though another original is older.
     let mut had_it: KafkaTopic = object("shop/a", &at("02"));
     had_it.status = serde_yaml::from_str("{cluster: kafka/demo, topicName: a, partitions: 1}").unwrap();
     let jobs = decide(vec![object("billing/a", &at("01")), had_it], Vec::new());
@@ -80,7 +80,7 @@ fn only_a_delegate_that_has_seen_its_original_goes_with_it() {
         alone(|record| record.delegate_uid = Some("before".to_owned())).is_empty(),
         "it is from a backup"
     );
-    assert!(alone(|record| record.of.0 = "billing".to_owned()).is_empty(), "it was handed over");
+    assert!(alone(|record| record.of.0 = "billing".to_owned()).is_empty(), "it was reassigned");
 
     let replaced = |rest: &str| {
         decide(

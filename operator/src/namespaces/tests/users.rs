@@ -1,4 +1,4 @@
-//! Decisions for users.
+//! Tests of the user plan.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,7 +20,8 @@ fn alice(of: &str, edit: impl FnOnce(&mut Record)) -> Arc<Delegate<KafkaUser>> {
     delegate(of, &format!("spec: {{cluster: demo, userName: alice, {SCRAM}}}"), edit)
 }
 
-/// In a cluster with a super user `admin`, a password from Kafka's tools for `dave`, and `own` KafkaUsers.
+/// Plans for a cluster with the super user `admin`, a password set with Kafka's tools for `dave`, and the
+/// `own` KafkaUsers.
 fn decide(
     originals: Vec<KafkaUser>,
     delegates: Vec<Arc<Delegate<KafkaUser>>>,
@@ -106,7 +107,7 @@ fn a_delegate_names_no_secret() {
     assert_eq!(written(&jobs)["spec"], yaml(&format!("{{cluster: demo, userName: a, {SCRAM}}}")));
 }
 
-/// What is left of a user in `shop`, and whether it is told.
+/// Returns the restricted spec of a user in `shop`, and whether the restriction is reported.
 fn narrowed(cluster: &str, fields: &str, topics: &[&str]) -> (milena_crds::KafkaUserSpec, bool) {
     let (mut spec, cluster) = (original("shop/a", fields).spec, policy(cluster, Scope::All).cluster.unwrap());
     let told = narrow(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());

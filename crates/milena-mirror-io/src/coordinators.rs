@@ -1,12 +1,13 @@
-//! Groups and transactions of a mirror. While the source serves, this broker's coordinators pass requests on to the source's,
-//! and write what it answers to their own logs before the client hears it. The cut then needs little more than the last offsets.
+//! Mirrors groups and transactions. While the source serves, this broker's coordinators proxy requests to the
+//! source's coordinators, and write each result to their own logs before they respond to the client. A
+//! cutover then needs little more than the latest offsets.
 //!
-//! | file | subject |
+//! | module | subject |
 //! |---|---|
-//! | `link` | the way to the source's coordinators |
-//! | `members`, `streams`, `offsets`, `transactions` | requests that are passed on |
-//! | `follow` | the task of one mirror, phase by phase |
-//! | `follow_groups`, `follow_transactions`, `return_offsets`, `share_groups` | what it compares with the source |
+//! | `link` | connections to the source's coordinators |
+//! | `members`, `streams`, `offsets`, `transactions` | proxied requests |
+//! | `follow` | the mirror's task, phase by phase |
+//! | `follow_groups`, `follow_transactions`, `write_back_offsets`, `share_groups` | the state that the task compares with the source |
 //! | `commits`, `outcome` | commits that span both clusters |
 //! | `carry`, `open_transactions` | transactions that stay open across a cutover |
 
@@ -46,41 +47,43 @@ pub use follow::follow;
 use link::Link;
 pub use offsets::InTransaction;
 
-/// How long a request waits for a cut before its client is told to ask again: clients give up after 30 s.
+/// Maximum time that a request waits for a cutover before it gets a retriable error. Clients time out after
+/// 30 s.
 const MAX_HOLD: Duration = Duration::from_secs(20);
-/// A mirror's task starts a moment after its plan is seen, and no change of the view says so.
+/// Polling interval while a request waits. A mirror's task starts shortly after its plan appears, and no view
+/// change signals that.
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Passes requests of groups and transactions on to the sources of mirrors.
+/// Proxies group and transaction requests to the sources of mirrors.
 pub struct Relay {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
-    /// By the mirror's name. Its task owns each.
+    /// Links by mirror name. Each is owned by the mirror's task.
     links: Mutex<BTreeMap<String, Weak<Link>>>,
-    /// Of the picture that was looked at last.
+    /// The cached result of `followed_by_mirror`, with the metadata image that it was computed from.
     followed: Mutex<(Weak<ClusterImage>, Followed)>,
 }
 
-/// By mirror that has partitions: whether any of them follows the source.
+/// For each mirror that has partitions, whether any of them follows the source.
 type Followed = BTreeMap<Arc<str>, bool>;
 
-/// Why a request has no answer of the source.
+/// Why a request has no response from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotPassed {
-    /// This cluster answers it.
+    /// This cluster must handle the request itself.
     Here,
     /// The client gets this error code.
     Failed(i16),
 }
 
-/// What a coordinator is of. The numbers are those of FindCoordinator.
+/// The type of a coordinator. The values are the key types of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
     Group = 0,
     Transaction = 1,
 }
 
-/// Clients look for their coordinator and ask again.
+/// The error that makes clients look up their coordinator and retry.
 const UNAVAILABLE: NotPassed = NotPassed::Failed(groups::Error::CoordinatorNotAvailable as i16);
 
 impl From<groups::Error> for NotPassed {
@@ -101,7 +104,8 @@ impl From<ResponseError> for NotPassed {
     }
 }
 
-/// The answer to a request that was to be passed on; none where this cluster answers.
+/// Returns the response to a proxied request, or `None` if this cluster must handle it. `failed` builds an
+/// error response.
 pub fn answered<T>(passed: Result<T, NotPassed>, failed: impl FnOnce(i16) -> T) -> Option<T> {
     match passed {
         Ok(answer) => Some(answer),
@@ -110,7 +114,7 @@ pub fn answered<T>(passed: Result<T, NotPassed>, failed: impl FnOnce(i16) -> T) 
     }
 }
 
-/// The same for an answer in the terms of this cluster's groups.
+/// Works like [`proxied_response`], but converts an error code to a group coordinator error.
 pub fn group_outcome<T>(passed: Result<T, NotPassed>) -> Option<Result<T, groups::Error>> {
     answered(passed.map(Ok), |code| {
         Err(groups::Error::from_code(code).unwrap_or(groups::Error::UnknownServerError))
@@ -121,7 +125,8 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// The mirror that a group or a transactional id belongs to, until its cut. Of several the first by name.
+/// Returns the mirror that selects a group or transactional id and is not cut over. If several do, the first
+/// by name wins.
 fn plan_of<'a>(image: &'a ClusterImage, kind: Kind, key: &str) -> Option<&'a MirrorPlan> {
     image.mirrors.values().find(|plan| plan.phase != Phase::Here && names(plan, kind, key))
 }
@@ -134,7 +139,7 @@ fn names(plan: &MirrorPlan, kind: Kind, key: &str) -> bool {
 }
 
 impl Relay {
-    /// It passes nothing on until a mirror's task runs.
+    /// Creates the proxy. It proxies nothing until a mirror's task runs.
     pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<Relay> {
         let (links, followed) = Default::default();
         let relay = Arc::new(Relay { node, coordinators, links, followed });
@@ -142,7 +147,7 @@ impl Relay {
         relay
     }
 
-    /// The way to the source for a request of this broker's coordinator. While a cut is under way the request waits here.
+    /// Returns the link for a request that this broker coordinates. Waits while a cutover is in progress.
     async fn route(&self, kind: Kind, key: &str) -> Result<Arc<Link>, NotPassed> {
         let link = self.find_link(kind, key).await?;
         match kind {
@@ -166,13 +171,14 @@ impl Relay {
         Err(UNAVAILABLE)
     }
 
-    /// None where no mirror has a say.
+    /// Returns the stage and link for a group or transactional id, or `None` if no mirror applies to it.
     fn stage_of(&self, kind: Kind, key: &str) -> Option<(Stage, Option<Arc<Link>>)> {
         let image = &self.node.view().image;
         if let Some(plan) = plan_of(image, kind, key) {
             return Some((self.stage(image, plan), self.link(&plan.name)));
         }
-        // A broker that starts without the control plane may know mirrored partitions, but not their groups.
+        // A broker that starts without the control plane may know which partitions are mirrored, but not
+        // which groups.
         let lacks_plans = image.from_memory && image.mirrors.is_empty();
         let is_unsure =
             lacks_plans && self.look_at_partitions(image, |all| all.values().any(|follows| *follows));
@@ -187,7 +193,7 @@ impl Relay {
         Stage::of(plan.phase, self.look_at_partitions(image, |all| all.get(&*plan.name) == Some(&false)))
     }
 
-    /// Goes through the topics once for each picture.
+    /// Calls `look` with the cached state of the partitions. The topics are scanned once per metadata image.
     fn look_at_partitions(&self, image: &Arc<ClusterImage>, look: impl FnOnce(&Followed) -> bool) -> bool {
         let (seen, followed) = &mut *self.followed.lock();
         if seen.as_ptr() != Arc::as_ptr(image) {

@@ -1,4 +1,21 @@
-//! This broker's part in KafkaMirrors: one [`Mirror`] for each plan in the picture of the cluster, with tasks of its own.
+//! Runs KafkaMirrors in a broker: it fetches from the source cluster, proxies client requests to it, and
+//! takes part in cutover and failback. `milena-mirror` has the decision logic and defines the terms. The
+//! controller decides the phase and publishes it in a *plan*, which is part of the metadata image.
+//!
+//! # Main types
+//!
+//! - [`Mirrors`] runs one [`Mirror`], with its own tasks, for each plan.
+//! - [`ProduceProxy`] proxies one client's Produce requests.
+//! - [`coordinators::CoordinatorProxy`] proxies group and transaction requests.
+//! - [`TopicProxy`] proxies changes to topics.
+//!
+//! # Invariants
+//!
+//! - A proxied write is acknowledged only after it is committed in this cluster too, so a cutover cannot lose
+//!   it.
+//! - A broker reports a phase only after every task of the mirror has acted on that phase and round (rule
+//!   15).
+//! - A cutover round waits for the responses to all proxied writes before it reads the source's final state.
 
 pub mod coordinators;
 mod mirror;
@@ -18,9 +35,9 @@ pub use mirror::Mirror;
 pub use records::{Admission, Outgoing, Passage, Passed, Relay, Terms, wait_for_source_end};
 pub use topics::{ask::PEER_SETTING, pass_on::TopicPassage};
 
-/// The mirrors that this broker works for.
+/// The mirrors that run on this broker.
 pub struct Mirrors {
-    /// Passes requests of groups and transactions on.
+    /// The proxy for group and transaction requests.
     pub relay: Arc<coordinators::Relay>,
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
@@ -28,32 +45,32 @@ pub struct Mirrors {
 }
 
 impl Mirrors {
-    /// None yet.
+    /// Creates an empty set. [`Mirrors::follow_plans`] starts the mirrors.
     pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Mirrors {
         let relay = coordinators::Relay::new(node.clone(), coordinators.clone());
         Mirrors { relay, node, coordinators, running: ArcSwap::default() }
     }
 
-    /// The mirror of that name. The picture may name one a moment before it is here.
+    /// Returns the mirror with this name. It may appear in the metadata image shortly before it is started.
     pub fn get(&self, name: &str) -> Option<Arc<Mirror>> {
         self.running.load().get(name).cloned()
     }
 
-    /// All of them, by name.
+    /// Returns all mirrors, by name.
     pub fn all(&self) -> Arc<BTreeMap<String, Arc<Mirror>>> {
         self.running.load_full()
     }
 
-    /// What this broker says of each.
+    /// Returns this broker's report on each mirror.
     pub fn reports(&self) -> Vec<MirrorReport> {
         self.running.load().values().map(|mirror| mirror.report()).collect()
     }
 
-    /// Starts, changes and ends mirrors as the picture says, until the broker stops.
+    /// Starts, updates and stops mirrors according to the metadata image, until the broker stops.
     pub async fn follow_plans(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         let mut changes = self.node.view_changes();
         let mut seen = Arc::<MirrorPlans>::default();
-        // Dropping a mirror's tasks ends them.
+        // Dropping a mirror's `JoinSet` aborts its tasks.
         let mut tasks = BTreeMap::new();
         loop {
             let plans = self.node.view().image.mirrors.clone();
@@ -90,7 +107,7 @@ impl Mirrors {
         tasks.spawn(coordinators::follow(self.relay.clone(), mirror.clone()));
         tasks.spawn(coordinators::carry_transactions(&self.relay, mirror));
 
-        // Topics, settings and rights.
+        // Topics, configs and ACLs.
         topics::start(mirror, self.coordinators.peers(), &mut tasks);
 
         preflight::start(mirror, &mut tasks);

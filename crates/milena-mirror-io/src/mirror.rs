@@ -1,4 +1,4 @@
-//! One mirror: its plan, the way to its source, and what its tasks have found.
+//! The shared state of one mirror: its plan, its source client, and the reports of its tasks.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,26 +10,27 @@ use tokio::sync::watch;
 
 use super::records::Records;
 
-/// A broker of the source that takes no connection within this time is tried again later.
+/// Timeout for connecting to a source broker. The connection is retried later.
 const SOURCE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the tasks of one mirror share.
+/// The state that the tasks of one mirror share.
 pub struct Mirror {
     /// This broker.
     pub node: Arc<Node>,
     /// Name of the KafkaMirror.
     pub name: Arc<str>,
-    /// Its partitions that this broker leads.
+    /// The mirrored partitions that this broker leads.
     pub(super) records: Records,
     plan: watch::Sender<Arc<MirrorPlan>>,
-    /// With the settings that it was connected by.
+    /// The source client, with the properties that it was created from.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
     parts: Mutex<BTreeMap<&'static str, NotedPart>>,
-    /// Shared by changes of topics that are on their way to the source.
+    /// Read-locked by each topic change that is being proxied. A cutover takes the write lock to wait for
+    /// them.
     pub(super) passing_on: Arc<tokio::sync::RwLock<()>>,
 }
 
-/// What a task has found, and under which plan.
+/// A task's report, with the phase and round of the plan that it acted on.
 #[derive(Default)]
 struct NotedPart {
     step: Option<(Phase, i64)>,
@@ -49,12 +50,12 @@ impl Mirror {
         }
     }
 
-    /// The newest plan.
+    /// Returns the latest plan.
     pub fn plan(&self) -> Arc<MirrorPlan> {
         self.plan.borrow().clone()
     }
 
-    /// The same, and a signal at each change.
+    /// Subscribes to changes of the plan.
     pub fn plan_changes(&self) -> watch::Receiver<Arc<MirrorPlan>> {
         self.plan.subscribe()
     }
@@ -65,10 +66,10 @@ impl Mirror {
         }
     }
 
-    /// The source, reached as the newest plan says.
+    /// Returns a client for the source, configured by the latest plan.
     ///
     /// # Errors
-    /// The settings make no sense, or no broker there takes this client.
+    /// Fails if the client config is invalid, or if no source broker accepts the connection.
     pub async fn source(&self) -> milena_admin::Result<Cluster> {
         let plan = self.plan();
         if let Some((_, cluster)) = self.source.lock().as_ref().filter(|(client, _)| *client == plan.client) {
@@ -83,18 +84,19 @@ impl Mirror {
         Ok(cluster)
     }
 
-    /// Says that no phase is reached without a word of this part. Called before its task starts.
+    /// Registers a task, so that the broker reports no phase until that task has acted on it. Call this
+    /// before the task starts.
     pub fn expect_part(&self, part: &'static str) {
         self.parts.lock().entry(part).or_default();
     }
 
-    /// Notes what a part has found while it acted on `plan`, in the place of what it found before.
+    /// Replaces a task's report with the one that it produced for `plan`.
     pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: PartReport) {
         let noted = NotedPart { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);
     }
 
-    /// What all parts have found. A partition that was ready under an earlier plan is not named.
+    /// Returns the merged report of all tasks. It omits partitions that were ready under an earlier plan.
     pub fn report(&self) -> MirrorReport {
         let plan = self.plan();
         let is_current = |part: &NotedPart| part.step == Some((plan.phase, plan.round));

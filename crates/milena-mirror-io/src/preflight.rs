@@ -74,7 +74,7 @@ struct Preflight {
     mirror: Arc<Mirror>,
     /// Result of the last read; `None` before the first.
     limits: Option<SourceLimits>,
-    /// Why no source broker returned its configs.
+    /// The error, if no source broker returned its configs.
     config_error: Option<Error>,
     next_read: Instant,
 }
@@ -86,7 +86,7 @@ impl Preflight {
             self.mirror.note(PART, plan, PartReport::default());
             return std::future::pending().await;
         }
-        // A config may have changed just before the cutover, so Holding needs a fresh read.
+        // A config may have changed just before the cutover, so `Holding` needs a fresh read.
         let mut is_current = self.limits.is_some() && plan.phase != Phase::Holding;
         loop {
             self.report(plan, is_current);
@@ -118,7 +118,7 @@ impl Preflight {
             report.blockers.extend(limits.blockers(|key| config.values.text(key), self.checks_acls()));
             if !limits.knows(MAX_TRANSACTION_TIMEOUT) {
                 let cause =
-                    self.config_error.as_ref().map_or("it omits some of them".to_owned(), Error::to_string);
+                    self.config_error.as_ref().map_or("the source omits some of them".to_owned(), Error::to_string);
                 let message = format!(
                     "cannot compare the source's broker configs with this cluster's: {cause}. Grant the mirror's principal \
                      DescribeConfigs on the cluster, or compare {MAX_TRANSACTION_TIMEOUT}, message.max.bytes and \

@@ -1,8 +1,9 @@
-//! The way of records between a source and the partitions that this broker leads.
+//! Moves records between the source and the mirrored partitions that this broker leads.
 //!
-//! Each such partition has a [`slot`]. [`keep`] makes the slots and reports on them, [`route`] gives each to the [`link`] to its
-//! leader at the source, which fetches. Producers' batches go the other way, by a [`relay`]. [`ends`] asks where the source's
-//! logs end, before the cut and after it.
+//! Each such partition has a [`slot`] that holds its state. The [`supervisor`] creates the slots and reports
+//! on them. [`route`] assigns each slot to the [`link`] that fetches from its leader at the source. The
+//! [`proxy`] sends producers' batches in the other direction. [`end_offsets`] reads the source's end offsets
+//! during and after cutover.
 
 mod ends;
 mod keep;
@@ -35,25 +36,25 @@ pub use relay::{Admission, Outgoing, Passage, Passed, Relay, Terms};
 use super::Mirror;
 pub(super) use slot::Slot;
 
-/// What the tasks and the producers of one mirror share.
+/// The state that a mirror's fetch tasks share with its proxied producers.
 #[derive(Default)]
 pub struct Records {
     slots: RwLock<HashMap<PartitionKey, Arc<Slot>>>,
-    /// Some slot needs a link.
+    /// Signals that a slot needs a link.
     unrouted: Notify,
-    /// Leaders at the source may have changed for slots that have one, too.
+    /// Whether the source's leaders may have changed, even for slots that have a link.
     leaders_doubted: AtomicBool,
-    /// How many links share the memory for answers.
+    /// Number of links that share the memory budget for fetch responses.
     links: AtomicUsize,
-    /// Requests that were passed on, and that the source has not answered.
+    /// Number of proxied Produce requests that await the source's response.
     unanswered: AtomicUsize,
-    /// This broker's share of the mirror's rate.
+    /// This broker's share of the mirror's rate limit.
     throttle: Throttle,
-    /// Partitions that were written to at the source after the cut, and from which offset on.
+    /// Partitions that were written at the source after cutover, with the first offset written.
     written: Mutex<Vec<(Arc<str>, i32, i64)>>,
 }
 
-/// Starts the tasks of a mirror.
+/// Starts the tasks that mirror records.
 pub fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(keep::PART);
     tasks.spawn(keep::keep_slots(mirror.clone()));
@@ -67,14 +68,14 @@ impl Records {
         self.slots.read().values().cloned().collect()
     }
 
-    /// Has the source asked anew which brokers lead.
+    /// Requests a refresh of the source's partition leaders.
     fn doubt_leaders(&self) {
         self.leaders_doubted.store(true, Ordering::Release);
         self.unrouted.notify_one();
     }
 }
 
-/// Milliseconds of a clock that nobody sets.
+/// Returns the time in milliseconds on a monotonic clock.
 fn steady_ms() -> i64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     i64::try_from(START.elapsed().as_millis()).unwrap_or(i64::MAX)
@@ -88,7 +89,7 @@ fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// What it means for partitions that the source cannot be asked.
+/// Converts a failed request to the source into a partition fault.
 fn fault_of(error: &milena_admin::Error) -> Fault {
     use milena_admin::Error::{Login, Refused, Setting, Unsupported};
     match error {
@@ -97,11 +98,11 @@ fn fault_of(error: &milena_admin::Error) -> Fault {
     }
 }
 
-/// What the source's error for a partition means.
+/// Converts a partition error code from the source into a fault. Returns `None` for success.
 fn fault_of_code(code: i16) -> Option<Fault> {
     use kafka_protocol::ResponseError::{UnknownTopicId, UnknownTopicOrPartition};
     let error = milena_admin::Kafka::new(code, None)?;
-    Some(match format!("the source says: {error}") {
+    Some(match format!("the source returned {error}") {
         _ if error.is(UnknownTopicOrPartition) || error.is(UnknownTopicId) => Fault::Missing,
         text if error.is_retriable() => Fault::Unreachable(text),
         text => Fault::Refused(text),

@@ -1,5 +1,6 @@
-//! Topics, their settings and users' rights follow the source. The live broker of the lowest id compares and acts; in a cut
-//! every broker compares once more, after what it has passed on is answered.
+//! Mirrors topics, topic configs and ACLs. The live broker with the lowest id compares the two clusters and
+//! applies the changes. During a cutover, every broker compares once more, after its proxied topic changes
+//! have completed.
 
 pub(super) mod ask;
 mod claims;
@@ -19,14 +20,14 @@ use tokio::{task::JoinSet, time::sleep};
 use super::{Mirror, way_back};
 
 const PART: &str = "topics";
-/// Between two comparisons: so long for each topic, within these bounds.
+/// Pause between comparisons per topic. The total is kept within the two bounds below.
 const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// The same while a cut waits.
+/// Pause between comparisons while a cutover or failback waits.
 const PAUSE_IN_CUT: Duration = Duration::from_millis(20);
 
-/// Starts the tasks that keep topics in step, in both directions.
+/// Starts the tasks that keep topics in sync, in both directions.
 pub(super) fn start(mirror: &Arc<Mirror>, peers: &Arc<Peers>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(PART);
     tasks.spawn(run(mirror.clone(), peers.clone()));
@@ -40,14 +41,14 @@ async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
         follower: follow::Follower::new(mirror.clone(), peers.clone()),
         keeper: way_back::topics::Keeper::new(mirror.clone(), peers),
         found: PartReport {
-            waits_for: vec!["the first comparison of topics".to_owned()],
+            waits_for: vec!["waiting for the first comparison of topics with the source".to_owned()],
             ..Default::default()
         },
         mirror,
     };
     loop {
         let plan = plans.borrow_and_update().clone();
-        // Whatever is broken off is found again by the next comparison.
+        // Canceling a comparison is safe, because the next one finds the same differences.
         tokio::select! {
             () = comparer.act_on(&plan) => {}
             Ok(()) = plans.changed() => {}
@@ -59,15 +60,15 @@ struct Comparer {
     mirror: Arc<Mirror>,
     follower: follow::Follower,
     keeper: way_back::topics::Keeper,
-    /// By the last comparison.
+    /// The result of the last comparison.
     found: PartReport,
 }
 
 impl Comparer {
-    /// Never ends.
+    /// Compares topics as the plan requires. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         match plan.phase {
-            // New transactions wait in this phase: not for a comparison, which the next one makes.
+            // Transactions wait in this phase, so report at once. `Holding` compares again.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
             Phase::Holding => drop(self.mirror.passing_on.write().await),
             Phase::Following | Phase::Here | Phase::Returning => {}
@@ -87,7 +88,7 @@ impl Comparer {
             let pause = match self.found.waits_for.is_empty() || is_stopped {
                 true => usual,
                 false if is_last => PAUSE_IN_CUT,
-                // What was made is about to show.
+                // The changes that were just made will be visible soon.
                 false => usual / 5,
             };
             sleep(pause).await;
@@ -115,8 +116,8 @@ fn unanswered(error: &Error) -> PartReport {
         _ => "SourceRefuses",
     };
     PartReport {
-        waits_for: vec!["the source's list of topics".to_owned()],
-        troubles: vec![stopping(reason, format!("the source's topics cannot be listed: {error}"))],
+        waits_for: vec!["waiting for the source's topic list".to_owned()],
+        troubles: vec![stopping(reason, format!("cannot list the source's topics: {error}"))],
         ..PartReport::default()
     }
 }

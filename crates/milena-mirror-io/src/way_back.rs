@@ -1,4 +1,5 @@
-//! The way back: after the cut each leader writes what is decided here to the source, at the same offsets.
+//! Runs write-back: after cutover, each leader writes its records below the last stable offset to the source,
+//! at the same offsets.
 
 mod carried;
 mod link;
@@ -21,13 +22,13 @@ use super::Mirror;
 use link::Link;
 use writer::Writer;
 
-const PART: &str = "way back";
-/// Between two reports, and looks at what this broker leads.
+const PART: &str = "write-back";
+/// Interval between reports, and between checks of which partitions this broker leads.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// The same while writes are held.
+/// The same interval while a failback holds writes.
 const REPORT_INTERVAL_RETURNING: Duration = Duration::from_millis(10);
 
-/// Starts the task that runs the writers while the plan asks for them.
+/// Starts the task that runs the writers while the plan requires write-back.
 pub(super) fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(PART);
     tasks.spawn(run(mirror.clone()));
@@ -55,11 +56,11 @@ async fn run(mirror: Arc<Mirror>) {
     }
 }
 
-/// One writer for each partition of the mirror that this broker leads. They end with it.
+/// One writer for each of the mirror's partitions that this broker leads. Dropping this value stops them.
 struct Writers {
     link: Arc<Link>,
     tasks: JoinSet<()>,
-    /// By topic id and partition.
+    /// Writers by topic id and partition index.
     running: HashMap<(Uuid, i32), (Arc<Writer>, AbortHandle)>,
     seen: Option<(Arc<View>, Arc<MirrorPlan>)>,
 }
@@ -108,19 +109,20 @@ impl Writers {
             let lag = Lag { records, seconds: if records > 0 { seconds } else { 0 } };
             report.lag.entry(replica.topic.to_string()).or_default().add(lag);
             if let Some(why) = standing.trouble {
-                let message = format!("the source's partition {} is not kept in step: {why}", replica.name());
+                let message = format!("cannot write partition {} back to the source: {why}", replica.name());
                 report.troubles.push(stopping("SourceNotInStep", message));
             } else if plan.phase == Phase::Returning && standing.ready_in == Some(plan.round) {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
-        // No round is to begin, and to hold clients, before each partition is compared.
+        // A round blocks clients, so it must not start before every partition has been compared.
         if self.running.values().any(|(writer, _)| writer.standing().end.is_none()) {
-            report.waits_for.push("the first comparison of partitions with the source's".to_owned());
+            report.waits_for.push("waiting for the first comparison of partitions with the source".to_owned());
         }
-        // The controller may not know yet that a new topic is the mirror's.
+        // Report this explicitly, because the controller may not know yet that a new topic belongs to the
+        // mirror.
         if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
-            report.waits_for.push("records that the source has to get".to_owned());
+            report.waits_for.push("waiting for records to be written back to the source".to_owned());
         }
         report.troubles = shorten(report.troubles);
         report

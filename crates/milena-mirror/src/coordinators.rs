@@ -1,7 +1,10 @@
-//! Groups and transactional ids of a mirror: which cluster answers for them, and what is taken over from the source.
+//! Decides which cluster handles a mirror's groups and transactional ids, and which state is copied from the
+//! source.
 
 mod offsets;
 mod share_offsets;
+
+use std::fmt;
 
 use milena_coordinators::transactions::Producer;
 use milena_crds::mirror::Phase;
@@ -9,26 +12,27 @@ use milena_crds::mirror::Phase;
 pub use offsets::{Known, OffsetFollower, Place, Theirs, is_source_behind, offsets_to_return};
 pub use share_offsets::{ShareComparison, ShareFollower, StartOffsets};
 
-/// What a broker does with a request of a mirror's group or transactional id.
+/// How a broker handles requests for a mirrored group or transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It is passed on.
+    /// Requests are proxied to the source.
     Following,
-    /// It is proxied, unless it may end a transaction.
+    /// Requests are proxied, except those that may end a transaction.
     Draining,
-    /// It waits. Answers of the source that are on their way still count.
+    /// Requests wait. Responses to requests that were already proxied are still applied.
     Holding,
-    /// It waits: the plan says that the source serves, and the partitions say that it does not.
+    /// Requests wait, because the plan says that the source serves but no partition follows it.
     Unsure,
-    /// It is answered here.
+    /// Requests are handled locally.
     Here,
-    /// It waits, unless it ends a transaction.
+    /// A failback is in progress. Requests wait, except those that end a transaction.
     Returning,
 }
 
 impl Stage {
-    /// `is_cut`: the mirror has partitions, and none follows the source. Plans and partitions reach a broker by different
-    /// ways, and either may be the older one.
+    /// Returns the stage for a phase. `is_cut` is true if the mirror has partitions and none follows the
+    /// source. Both are needed because plans and partition states reach a broker separately, and either may
+    /// be stale.
     pub fn of(phase: Phase, is_cut: bool) -> Stage {
         match phase {
             Phase::Here => Stage::Here,
@@ -40,28 +44,44 @@ impl Stage {
         }
     }
 
-    /// Whether what the source says may be written here.
+    /// Returns whether state from the source may be written to the local coordinators.
     pub fn takes_copies(self) -> bool {
         matches!(self, Stage::Following | Stage::Draining | Stage::Holding)
     }
 }
 
-/// What becomes of a transactional id here, given the source's producer.
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Stage::Following => "Following",
+            Stage::Draining => "Draining",
+            Stage::Holding => "Holding",
+            Stage::Unsure => "Unsure",
+            Stage::Here => "Here",
+            Stage::Returning => "Returning",
+        })
+    }
+}
+
+/// How to update a local transactional id, given its producer at the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Succession {
-    /// Nothing.
+    /// Leave it unchanged.
     Keep,
-    /// It gets the source's producer id and epoch.
+    /// Use the source's producer id and epoch.
     Adopt,
-    /// It gets an unused producer id: that fences every producer, and the next one cannot meet a higher epoch in a log.
+    /// Assign an unused producer id. That fences all current producers, and the next producer cannot find a
+    /// higher epoch in a log.
     Release,
 }
 
 impl Succession {
-    /// `is_final`: the source's producer cannot go on to further epochs, for this is the cut.
+    /// Returns the action for a transactional id. `is_final` is true during cutover, when the source's
+    /// producer epoch can no longer increase.
     pub fn of(here: Option<Producer>, there: Producer, is_final: bool) -> Succession {
         match here {
-            // A transaction may time out here a moment before it does there, which raises the epoch.
+            // A transaction may time out locally just before it does at the source, which bumps the local
+            // epoch.
             Some(here) if here.id == there.id && here.epoch >= there.epoch => Succession::Keep,
             _ if is_final => Succession::Adopt,
             Some(here) if here.id == there.id => Succession::Release,

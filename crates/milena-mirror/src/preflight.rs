@@ -14,7 +14,7 @@ pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 /// Name of the nonexistent resource that is described to find out whether the source allows access without an ACL.
 pub const PROBE_NAME: &str = "milena-preflight-probe";
 
-/// Which values of a broker config accept more.
+/// The direction in which a broker config becomes more permissive.
 #[derive(Clone, Copy)]
 enum Permissive {
     Higher,
@@ -45,7 +45,7 @@ const LIMITS: [(&str, Permissive); 16] = [
 /// The configs of one source broker. The value is `None` if the broker sets the key but hides its value.
 pub type BrokerConfigs = BTreeMap<String, Option<String>>;
 
-/// What is known about the limits of the source.
+/// The source's limits, as far as they could be read.
 #[derive(Clone, Debug, Default)]
 pub struct SourceLimits {
     /// Configs of each broker that responded.
@@ -62,7 +62,7 @@ pub fn config_keys() -> impl Iterator<Item = &'static str> {
 }
 
 impl Permissive {
-    /// Maps a value to a number that grows with what the value accepts.
+    /// Maps a value to a number that is higher for more permissive values.
     fn rank(self, value: &str) -> Option<i64> {
         match self {
             Permissive::Higher => value.trim().parse().ok(),

@@ -1,4 +1,5 @@
-//! The way of records: whether a log here is the beginning of the source's, what is stored, and when the cut may come.
+//! Decides how records are mirrored: whether a local log is a prefix of the source's, which batches are
+//! stored, and when a partition is ready for cutover.
 
 mod compare;
 mod cursor;

@@ -1,4 +1,4 @@
-//! How the source's topics differ from those here.
+//! Compares the source's topics with the local ones.
 
 pub mod claims;
 pub mod deletions;
@@ -24,35 +24,36 @@ use milena_crds::{
 };
 use uuid::Uuid;
 
-/// A message names so many of a kind.
+/// Maximum number of items that a message lists.
 const MAX_NAMED: usize = 5;
 
-/// The topics that one broker of the source shows to the mirror's login.
+/// The topics that one source broker lists for the mirror's principal.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
     /// The source's cluster id.
     pub cluster: Arc<str>,
-    /// How many brokers it has.
+    /// The number of source brokers.
     pub brokers: usize,
-    /// By name; none for a topic that is named with an error, as while it is being made.
+    /// Topics by name. The value is `None` if the topic is listed with an error, for example while it is
+    /// being created.
     pub topics: BTreeMap<String, Option<SourceTopic>>,
 }
 
-/// A topic of the source.
+/// A topic at the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceTopic {
-    /// None where the source has no ids.
+    /// The topic id, or `None` if the source has no topic ids.
     pub id: Option<Uuid>,
-    /// The leader of each partition, -1 for none.
+    /// The leader of each partition, or -1 if it has none.
     pub leaders: Vec<i32>,
-    /// Replicas of each partition; 0 where the source does not tell.
+    /// The replication factor, or 0 if the source does not report it.
     pub replicas: usize,
-    /// Whether it belongs to the source's brokers.
+    /// Whether it is an internal topic of the source's brokers.
     pub is_internal: bool,
 }
 
 impl SourceTopic {
-    /// Number of partitions.
+    /// Returns the number of partitions.
     #[must_use]
     pub fn partitions(&self) -> i32 {
         i32::try_from(self.leaders.len()).unwrap_or(i32::MAX)
@@ -62,20 +63,20 @@ impl SourceTopic {
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);
         let is_whole = (0..).zip(&partitions).all(|(index, partition)| partition.partition_index == index);
-        // A partition that moves has more replicas for a while.
+        // A partition has extra replicas during a reassignment.
         let replicas = partitions.iter().map(|partition| partition.replica_nodes.len()).min()?;
         (topic.error_code == 0 && is_whole).then(|| SourceTopic {
             id: Some(topic.topic_id).filter(|id| !id.is_nil()),
             leaders: partitions.iter().map(|partition| partition.leader_id.0).collect(),
             replicas,
-            // Some sources say so of `_schemas`, which applications need.
+            // Some sources mark `_schemas` as internal, but applications need it.
             is_internal: topic.is_internal && name.starts_with("__"),
         })
     }
 }
 
 impl Listing {
-    /// Reads an answer to Metadata.
+    /// Builds a listing from a Metadata response.
     #[must_use]
     pub fn of(response: &MetadataResponse) -> Listing {
         let topics = response.topics.iter().filter_map(|topic| {
@@ -87,22 +88,23 @@ impl Listing {
         Listing { cluster, brokers: response.brokers.len(), topics: topics.collect() }
     }
 
-    /// The topic of that name, if it is listed without an error.
+    /// Returns the topic with this name, if it is listed without an error.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&SourceTopic> {
         self.topics.get(name)?.as_ref()
     }
 
-    /// The listed topic that a topic here was mirrored from, and no later one of its name.
+    /// Returns the listed topic that a local topic was mirrored from. A re-created topic of the same name
+    /// does not match.
     #[must_use]
     pub fn origin_of(&self, topic: &Topic) -> Option<&SourceTopic> {
         let (origin, there) = (topic.origin.as_ref()?, self.topic(&topic.name)?);
-        // A source gets ids by an upgrade, and brokers of both releases answer during it.
+        // An upgrade can add topic ids to the source, and old and new brokers both respond while it runs.
         let is_same = origin.id.zip(there.id).is_none_or(|(known, listed)| known == listed);
         (origin.cluster == self.cluster && is_same).then_some(there)
     }
 
-    /// What the KafkaTopic of a topic that exists here says once it follows a listed topic.
+    /// Returns the mirror annotations for an existing local topic that starts to follow a listed topic.
     #[must_use]
     pub fn mirrored(&self, plan: &MirrorPlan, there: &SourceTopic) -> Mirrored {
         let origin =
@@ -111,28 +113,29 @@ impl Listing {
     }
 }
 
-/// How one topic differs.
+/// How a topic differs between the two clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Difference<'a> {
-    /// Only the source has it.
+    /// The topic exists only at the source.
     Missing(&'a str, &'a SourceTopic),
-    /// The source has more partitions of it.
+    /// The source has more partitions.
     Grown(&'a Topic, &'a SourceTopic),
-    /// The source has fewer partitions of it.
+    /// The source has fewer partitions.
     Shrunk(&'a Topic, &'a SourceTopic),
-    /// It is here and is not known to be the source's topic; its logs may show that it can follow.
+    /// A local topic has the same name but is not known to be a copy. It can be claimed if its logs match.
     Unclaimed(&'a Topic, &'a SourceTopic),
-    /// Another mirror follows a topic of that name.
+    /// The local topic belongs to another mirror.
     Taken(&'a Topic),
-    /// It was cut over, and stays local.
+    /// The topic was cut over and stays local.
     CutOver(&'a Topic),
-    /// The source does not list it, or lists another topic of its name. That alone deletes nothing.
+    /// The source does not list the topic, or lists a different topic with the same name. This alone does not
+    /// delete it.
     Unlisted(&'a Topic),
-    /// It is on its way, there or here.
+    /// The topic is still being created or claimed, in either cluster.
     Unsettled(&'a str),
 }
 
-/// Whether a mirror takes the topic of that name. A wildcard does not match a vendor's internal topic.
+/// Returns whether a mirror's patterns select a topic. A wildcard does not match a vendor's internal topic.
 #[must_use]
 pub fn is_taken_by(plan: &MirrorPlan, name: &str) -> bool {
     let is_kafkas =
@@ -141,8 +144,8 @@ pub fn is_taken_by(plan: &MirrorPlan, name: &str) -> bool {
     !is_kafkas && is_wanted && plan.topics.matches(name)
 }
 
-/// Whether this very KafkaMirror has made or claimed a topic. What an earlier one of its name mirrored may have been served
-/// here since.
+/// Returns whether this KafkaMirror, identified by its uid, created or claimed a topic. A topic of an earlier
+/// KafkaMirror with the same name may have been served locally in the meantime.
 #[must_use]
 pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(&plan.name)
@@ -177,27 +180,27 @@ pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<PartRepo
     let is_following =
         own().flat_map(|topic| topic.partitions.iter().flatten()).any(|it| it.mirror.is_some());
     (!is_following && own().any(|topic| topic.origin.is_some())).then(|| PartReport {
-        waits_for: vec!["a partition that follows the source".to_owned()],
+        waits_for: vec!["waiting for a partition that follows the source".to_owned()],
         topics: TopicsReport { all_cut_over: own().any(|topic| topic.is_cut_over()), ..Default::default() },
         ..PartReport::default()
     })
 }
 
-/// The mirror that reads a topic from its source or writes it there.
+/// Returns the mirror that currently reads a topic from its source or writes it back.
 #[must_use]
 pub fn active_mirror<'a>(image: &'a ClusterImage, topic: &Topic) -> Option<&'a MirrorPlan> {
     let plan = image.mirrors.get(topic.mirror.as_deref()?)?;
     (plan.phase != Phase::Here || plan.keep_source_in_step).then_some(plan)
 }
 
-/// Whether a listing is that of the cluster which the mirror has followed so far.
+/// Checks that a listing comes from the cluster that the mirror has followed so far.
 ///
 /// # Errors
-/// It is another cluster's, or this cluster's own.
+/// Fails if the listing comes from a different cluster, or from this cluster itself.
 pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) -> Result<(), Trouble> {
     if listing.cluster == image.cluster_id {
         let message = format!(
-            "the source has this cluster's own id, {}: name another cluster in spec.source.bootstrapServers",
+            "the source has this cluster's own id, {}: point spec.source.bootstrapServers at a different cluster",
             listing.cluster
         );
         return Err(stopping("SourceIsThisCluster", message));
@@ -208,9 +211,9 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
         None => Ok(()),
         Some(origin) => {
             let message = format!(
-                "the source is cluster {} now, and the topics here came from cluster {}: nothing follows, and nothing is \
-                 deleted. Correct spec.source, or cut without the source to keep them, or delete their KafkaTopics to \
-                 follow the new cluster",
+                "the source is now cluster {}, but the mirrored topics came from cluster {}. Mirroring has stopped, and \
+                 nothing is deleted. Correct spec.source, run `milena mirror cutover --without-source` to keep the topics, or \
+                 delete their KafkaTopics to mirror the new cluster",
                 listing.cluster, origin.cluster
             );
             Err(stopping("SourceMadeAnew", message))
@@ -218,10 +221,10 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
     }
 }
 
-/// All differences, while the source serves.
+/// Returns all topic differences. This applies while the source serves.
 ///
 /// # Errors
-/// As [`check_source`].
+/// See [`check_source`].
 pub fn compare<'a>(
     plan: &MirrorPlan,
     image: &'a ClusterImage,
@@ -235,7 +238,7 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // Its claim cannot be completed, so it fetches nothing.
+            // The topic's claim cannot be completed, so it fetches nothing.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
             Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
         }
@@ -243,7 +246,7 @@ pub fn compare<'a>(
     Ok(listed.chain(unlisted).collect())
 }
 
-/// How a topic that the source lists differs from ours.
+/// Returns how a topic that the source lists differs from the local topic.
 #[must_use]
 pub fn compare_listed<'a>(
     plan: &MirrorPlan,
@@ -274,7 +277,7 @@ pub fn compare_listed<'a>(
 }
 
 impl Difference<'_> {
-    /// The topic's name.
+    /// Returns the topic's name.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -289,32 +292,34 @@ impl Difference<'_> {
     }
 }
 
-/// The id that a new topic gets: the source's, unless logs of that id lie here or are on their way out.
+/// Returns the source's topic id for a new local topic, unless local logs with that id exist or are being
+/// deleted.
 #[must_use]
 pub fn free_id(image: &ClusterImage, there: &SourceTopic) -> Option<Uuid> {
     there.id.filter(|id| !image.known.contains(id) && !image.deleted.contains(id))
 }
 
-/// Replicas as at the source, and at most as many as this cluster is to have brokers; none for the default.
+/// Returns the source's replication factor, capped at this cluster's desired broker count. `None` means the
+/// default.
 #[must_use]
 pub fn replicas_here(image: &ClusterImage, there: &SourceTopic) -> Option<usize> {
     let wanted = usize::try_from(image.settings.brokers).ok().filter(|brokers| *brokers > 0);
     Some(there.replicas.min(wanted.unwrap_or(image.brokers.len()))).filter(|replicas| *replicas > 0)
 }
 
-/// A trouble with which a cut would lose or falsify something.
+/// Returns a trouble that prevents a cutover, because the cutover would lose or corrupt data.
 #[must_use]
 pub fn stopping(reason: &str, message: String) -> Trouble {
     Trouble { reason: reason.to_owned(), message, stops_cut: true }
 }
 
-/// A trouble that people are only told.
+/// Returns a trouble that is reported but does not prevent a cutover.
 #[must_use]
 pub fn told(reason: &str, message: String) -> Trouble {
     Trouble { reason: reason.to_owned(), message, stops_cut: false }
 }
 
-/// The first few, and how many more there are.
+/// Joins the first few items for a message, and appends the number of remaining ones.
 pub fn first_few(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut all = all.into_iter();
     let named: Vec<String> = all.by_ref().take(MAX_NAMED).map(|one| one.as_ref().to_owned()).collect();
@@ -324,7 +329,7 @@ pub fn first_few(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     }
 }
 
-/// The first few troubles of each reason: thousands of topics may have the same.
+/// Keeps the first few troubles of each reason, because thousands of topics may have the same problem.
 #[must_use]
 pub fn shorten(mut troubles: Vec<Trouble>) -> Vec<Trouble> {
     troubles.sort();

@@ -1,16 +1,19 @@
-//! The way back: what to write to the source so that each record has the same offset there as here.
+//! Plans write-back: the requests that give each local record the same offset at the source, so that failback
+//! is possible.
 //!
-//! The source sees an ordinary client, which cannot choose offsets. So every offset here is filled there, in order:
+//! To the source, the mirror is an ordinary client, which cannot choose offsets. It therefore fills every
+//! offset, in order:
 //!
-//! | here | there |
+//! | local log | written to the source |
 //! |---|---|
-//! | a batch of an idempotent producer | the same batch, so that the producer can go on there |
-//! | a batch without a producer, or of a committed transaction | its records, as a batch of the mirror's own producer |
-//! | aborted records | the same in a transaction that is aborted; its marker may take the place of the last one |
+//! | a batch of an idempotent producer | the same batch, so that the producer can continue after failback |
+//! | a batch without a producer id, or of a committed transaction | its records, as a batch of the mirror's own producer |
+//! | aborted records | the same records in an aborted transaction, whose marker may replace the last record |
 //! | a marker, or an offset that compaction has emptied | the marker of an aborted transaction |
 //!
-//! Two leaders may write at once. Sequences keep them from writing a batch twice: producer and sequence follow from the
-//! source's log alone, so both send the same. Markers are fenced by the partition's transactional id.
+//! An old and a new leader may write at the same time. The source deduplicates their batches: the producer id
+//! and sequence depend only on the source's log, so both leaders send the same ones. Markers are fenced by
+//! the partition's transactional id.
 
 mod batches;
 mod likeness;
@@ -26,81 +29,83 @@ pub use batches::{Outgoing, Producer};
 pub use likeness::{Likeness, compare_records};
 pub use markers::{first_conflicting_marker, is_commit_marker, placeholder_in};
 
-/// Ids of the mirror's own producers: this one, plus the offset of the producer's first record.
+/// Base of the mirror's own producer ids. An id is this value plus the offset of the producer's first record.
 const OWN_PRODUCERS: i64 = 0x7ffe << 48;
-/// The mirror's producer goes on where it has written within so many offsets; else another begins.
+/// Maximum distance in offsets from its last batch at which the mirror's producer is reused. Beyond it, a new
+/// producer starts.
 const OWN_PRODUCER_REACH: i64 = 4096;
-/// Kafka recognises so many of a producer's last batches.
+/// Number of recent batches per producer that Kafka recognizes as duplicates.
 const MAX_IN_FLIGHT: usize = 5;
 /// Maximum number of batches in one step, of all producers together.
 const MAX_BATCHES: usize = 256;
-/// Each offset that compaction has emptied costs a transaction.
+/// Maximum number of consecutive compacted offsets that are filled. Each one costs a transaction.
 const MAX_HOLE: i64 = 1000;
 
-/// Decided records of our log, from the batch on that holds the source's end.
+/// Local records below the last stable offset, starting with the batch that contains the source's end offset.
 #[derive(Clone, Copy, Debug)]
 pub struct Piece<'a> {
-    /// Whole batches.
+    /// Complete batches.
     pub batches: &'a [u8],
-    /// Producer id and offsets of the aborted transactions among them, up to their markers.
+    /// The producer id and offset range of each aborted transaction in the batches, excluding its marker.
     pub aborted: &'a [(i64, Range<i64>)],
     /// The last stable offset.
     pub end: i64,
 }
 
-/// What is to be done next.
+/// The next write-back action.
 #[derive(Debug)]
 pub enum Step {
-    /// Read the source's log from this offset to its end, and show it to [`SourceLog::note_batches`].
+    /// Read the source's log from this offset to its end, and pass it to [`SourceLog::note_batches`].
     LookBack(i64),
     /// Produce these batches in order, without waiting between them.
     Produce(Vec<Outgoing>),
-    /// Produce these batches in order, such that the source drops all that follow one that it rejects. Their sequences do not
-    /// ensure that, because they belong to several producers.
+    /// Produce these batches in order, such that the source drops all batches after a rejected one. Their
+    /// sequence numbers do not ensure that, because they belong to several producers.
     Chain(Vec<Outgoing>),
-    /// Produce these batches in a transaction, one by one, and abort it. There may be none.
+    /// Produce these batches one by one in a transaction, and abort it. The list may be empty.
     Abort {
         /// Aborted records.
         batches: Vec<Outgoing>,
-        /// The offset that the marker has to get.
+        /// The offset that the marker must get.
         marker: i64,
     },
 }
 
-/// Why the source's offsets cannot be kept equal to ours.
+/// Why write-back cannot preserve offsets at the source.
 #[derive(Debug, thiserror::Error)]
 pub enum Unkept {
-    /// Too many offsets have no record any more.
-    #[error("compaction has removed offsets {} to {} here before they were written there", .0.start, .0.end - 1)]
+    /// Compaction removed too many consecutive offsets.
+    #[error("compaction removed offsets {} to {} in this cluster before they were written back", .0.start, .0.end - 1)]
     Compacted(Range<i64>),
-    /// A batch of our log cannot be read.
-    #[error("a batch here cannot be read: {0}")]
+    /// A local batch cannot be read.
+    #[error("cannot read a local batch: {0}")]
     Unreadable(#[from] RecordsError),
 }
 
-/// What a leader knows of the source's log of one partition.
+/// A leader's knowledge of one partition's log at the source.
 #[derive(Debug, Default)]
 pub struct SourceLog {
     end: i64,
-    /// All batches from here to the end were seen.
+    /// The offset from which all batches up to `end` have been seen.
     seen_from: i64,
     /// The last batch of the mirror's own producer.
     own: Option<BatchHeader>,
-    /// What the producer whose batch the source has just taken sends next. The source knows that producer, and so refuses
-    /// a batch of it that would overtake another.
+    /// The next id, epoch and sequence of the producer whose batch the source just accepted. The source knows
+    /// that producer, so it rejects any of its batches that arrive out of order.
     expected: Option<Producer>,
-    /// Producers whose sequences the source refuses, by id and epoch.
+    /// The id and epoch of each producer whose sequence numbers the source rejects.
     refused: BTreeSet<(i64, i16)>,
 }
 
 impl SourceLog {
-    /// The offset that the source gives next.
+    /// Returns the source's log end offset.
     #[must_use]
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// The source says where its log ends. Another leader may have written since.
+    /// Records the log end offset that the source reported. It may have advanced because another leader
+    /// wrote.
     pub fn note_end(&mut self, end: i64) {
         if end != self.end {
             (self.end, self.seen_from, self.own) = (end, end, None);
@@ -108,7 +113,8 @@ impl SourceLog {
         self.expected = None;
     }
 
-    /// Batches of the source's log, in order; together they reach from `from` to its end.
+    /// Records batches of the source's log. The calls together must cover the log from `from` to its end, in
+    /// order.
     pub fn note_batches(&mut self, from: i64, batches: &[u8]) {
         self.seen_from = self.seen_from.min(from);
         for batch in Batches::new(batches).flatten() {
@@ -118,20 +124,21 @@ impl SourceLog {
         }
     }
 
-    /// The source has given a batch the offset that it has here.
+    /// Records that the source appended a batch at its local offset.
     pub fn note_written(&mut self, batch: &Outgoing) {
         self.end = batch.header.next_offset();
         self.expected = Some(batch.next_producer());
         self.note_own(&batch.header);
     }
 
-    /// The source has written a marker at that offset.
+    /// Records that the source wrote a marker at `offset`.
     pub fn note_marker(&mut self, offset: i64) {
         self.end = offset.saturating_add(1);
     }
 
-    /// The source refuses a batch's sequence although no other leader has written: it has forgotten the producer, or has
-    /// remembered it for longer than we did. Its records go as another producer's. Answers whether that is news.
+    /// Records that the source rejected a batch's sequence number although no other leader wrote. The source
+    /// has either expired the producer or kept it longer than this cluster did. The producer's records are
+    /// then written under another producer id. Returns false if the producer was already rejected.
     pub fn note_refused(&mut self, batch: &Outgoing) -> bool {
         self.refused.insert((batch.header.producer_id, batch.header.producer_epoch))
     }
@@ -143,10 +150,10 @@ impl SourceLog {
         }
     }
 
-    /// The next step; none where the source has all that is decided here.
+    /// Returns the next step, or `None` if the source has all records below the last stable offset.
     ///
     /// # Errors
-    /// The source cannot follow from here on.
+    /// Fails if the following offsets cannot be preserved.
     pub fn next_step(&self, piece: Piece<'_>) -> Result<Option<Step>, Unkept> {
         if self.end >= piece.end {
             return Ok(None);
@@ -155,7 +162,7 @@ impl SourceLog {
         let next = match runs.peek() {
             Some(Err(_)) => return runs.next().transpose().map(|_| None).map_err(Unkept::from),
             Some(Ok(run)) => run.offsets.start,
-            // Empty batches are all that was read: more may follow behind them.
+            // Only empty batches were read. More records may follow them.
             None => {
                 Batches::new(piece.batches).flatten().last().map_or(piece.end, |it| it.header.next_offset())
             }
@@ -179,7 +186,8 @@ impl SourceLog {
     fn produce<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, Unkept> {
         let (mut batches, mut own) = (Vec::<Outgoing>::new(), self.own);
         let (mut expected, mut is_one_sequence) = (self.expected, true);
-        // After a break the first batch goes alone, so that the source reports why it rejects a batch.
+        // After an interruption the first batch is sent alone, so that the source reports the reason for a
+        // rejection.
         let most = if self.expected.is_some() { MAX_BATCHES } else { 1 };
         for run in runs.take_while(|run| run.kind == Kind::Visible).take(most) {
             let producer = self.original_producer(&run);
@@ -225,7 +233,7 @@ impl SourceLog {
         Ok(Some(Step::Abort { batches, marker }))
     }
 
-    /// The producer that wrote a batch here, where the source can take the batch as that producer's.
+    /// Returns the batch's original producer, if the source can accept the batch under that producer id.
     fn original_producer(&self, run: &Run<'_>) -> Option<Producer> {
         let header = &run.batch.header;
         let (id, epoch, sequence) = (header.producer_id, header.producer_epoch, header.base_sequence);
@@ -251,7 +259,7 @@ impl SourceLog {
     }
 }
 
-/// Offsets of one batch that follow each other without a hole.
+/// A contiguous range of offsets within one batch.
 struct Run<'a> {
     batch: Batch<'a>,
     offsets: Range<i64>,

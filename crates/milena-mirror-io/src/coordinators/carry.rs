@@ -25,7 +25,7 @@ use tracing::debug;
 use super::{Kind, Relay, commits::is_being_ended, follow::Unfinished, link::Link};
 use crate::{Mirror, records::Slot};
 
-/// The name of this part in reports.
+/// Name of this task in the mirror's report.
 const PART: &str = "open transactions";
 /// Interval between checks outside a round.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,9 +33,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between requests for the source's transactions while nothing points to a problem.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which a finding holds up a cutover. A producer with short transactions is not seen by every check.
+/// Time for which a detected transaction delays a cutover. A producer with short transactions is not seen by
+/// every check.
 const FINDING_LIFETIME: Duration = Duration::from_secs(3);
-/// Age in milliseconds at which a transaction that is being ended holds up a cutover.
+/// Age in milliseconds at which a transaction that is being ended delays a cutover.
 const SLOW_END_MS: i64 = 2_000;
 /// Timeout of one attempt to complete the commits that are in doubt.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -49,14 +50,15 @@ struct Carrier {
     checked: Option<Vec<(Arc<Slot>, i64)>>,
 }
 
-/// A partition's log before any coordinator was asked.
+/// The state of a partition's log, read before any coordinator is queried.
 struct Snapshot {
     slot: Arc<Slot>,
     end: i64,
     producers: Vec<LogProducer>,
 }
 
-/// Runs until it is dropped. [`super::follow`] must have been called for the mirror.
+/// Returns the task that carries open transactions. It runs until it is dropped. Call [`super::follow`] for
+/// the mirror first.
 pub fn carry_transactions(relay: &Relay, mirror: &Arc<Mirror>) -> impl Future<Output = ()> + use<> {
     mirror.expect_part(PART);
     let (link, mut plans) = (relay.link(&mirror.name), mirror.plan_changes());
@@ -84,13 +86,14 @@ async fn recover_commits(link: &Link) {
         let mut in_doubt = slow_ends(link, 0);
         in_doubt.retain(|(_, is_in_doubt)| *is_in_doubt);
         let attempts: Vec<_> = in_doubt.iter().map(|(id, _)| link.recover_commit(id)).collect();
-        // What fails is tried again, and is reported once it is slow.
+        // Failures are retried, and are reported once they persist.
         let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
         sleep(INTERVAL).await;
     }
 }
 
-/// Returns the ids whose transaction this broker has been ending for `age_ms`, and whether the outcome is in doubt.
+/// Returns the ids whose transaction this broker has been ending for at least `age_ms`, and whether each
+/// outcome is in doubt.
 fn slow_ends(link: &Link, age_ms: i64) -> Vec<(Arc<str>, bool)> {
     let (image, now, mut found) = (link.image(), now_ms(), Vec::new());
     link.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
@@ -118,12 +121,12 @@ impl Carrier {
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
         loop {
-            // A silent source must not keep commits that are in doubt out of the report.
+            // An unresponsive source must not keep commits that are in doubt out of the report.
             let limit = if plan.phase == Phase::Following { SOURCE_INTERVAL } else { Duration::MAX };
             let unfinished =
                 timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
             if let Some(reason) = &unfinished {
-                debug!(mirror = plan.name, reason, "open transactions cannot be checked yet");
+                debug!(mirror = plan.name, reason, "cannot check open transactions; retrying");
             }
             self.report(plan, unfinished);
             sleep(if plan.phase == Phase::Following { INTERVAL } else { ROUND_INTERVAL }).await;
@@ -168,7 +171,8 @@ impl Carrier {
         }
     }
 
-    /// Returns whether the last check still holds. In Holding, new records or a new leader epoch require another check.
+    /// Returns whether the last check is still valid. In `Holding`, new records or a new leader epoch require
+    /// another check.
     fn is_checked(&self, plan: &MirrorPlan, slots: &[Arc<Slot>]) -> bool {
         let is_unchanged = |(slot, (checked, end)): (&Arc<Slot>, &(Arc<Slot>, i64))| {
             Arc::ptr_eq(slot, checked) && slot.replica.reader().log_end_offset() == *end
@@ -192,7 +196,8 @@ impl Carrier {
             return Ok(());
         }
         let here = link.open_here().await?;
-        // Outside Holding the source moves on between two requests, so its list proves nothing about a partition.
+        // Outside `Holding`, the source changes between two requests, so its list proves nothing about a
+        // partition.
         let is_final = plan.phase == Phase::Holding && !plan.without_source;
         let mut source = if is_final { Some(link.open_at_source().await) } else { None };
         let listed = source.as_ref().and_then(|source| source.as_ref().ok()?.as_deref());
@@ -280,8 +285,8 @@ impl Carrier {
         }
         if !direct.is_empty() {
             return Some(format!(
-                "cutover cannot carry the open transactions of producers that are connected to the source: {}. Give them the \
-                 address of this cluster, or stop them",
+                "cutover cannot carry the open transactions of producers that are connected to the source: {}. Point them at \
+                 this cluster, or stop them",
                 first_few(&direct)
             ));
         }
@@ -296,7 +301,7 @@ impl Carrier {
 }
 
 impl Snapshot {
-    /// Returns None if the log is closed.
+    /// Returns `None` if the log is closed.
     fn take(slot: Arc<Slot>) -> Option<Snapshot> {
         // The end is read first: the partition is not ready if a batch arrives in between.
         let end = slot.replica.with_log(|log| log.log_end_offset())?;

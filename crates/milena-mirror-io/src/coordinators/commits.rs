@@ -2,7 +2,7 @@
 //!
 //! The source decides the outcome for mirrored topics, and the coordinator here applies it to this cluster's own topics and
 //! groups. A commit is recorded here as in doubt before the source is asked. Whichever broker coordinates next repeats the
-//! request until the source answers, so no failure between the two commits can split the transaction.
+//! request until the source responds, so no failure between the two commits can split the transaction.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ const NOT_OPEN: [ResponseError; 5] = [
     ResponseError::TransactionAbortable,
 ];
 
-/// The exclusive right to end the transaction of an id. Without it, a repeated commit could reach the source after the
-/// producer has begun its next transaction.
+/// An exclusive lock on ending the transaction of an id. Without it, a repeated commit could reach the source
+/// after the producer has begun its next transaction.
 pub struct EndingLock<'a> {
     link: &'a Link,
     id: &'a str,
@@ -59,7 +59,7 @@ fn is_not_open(error: NotPassed) -> bool {
 }
 
 impl Link {
-    /// Fails with a retriable error while another task ends the transaction.
+    /// Takes the lock for an id. Fails with a retriable error while another task is ending the transaction.
     pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotPassed> {
         let is_free = self.ending.lock().insert(id.to_owned());
         is_free.then(|| EndingLock { link: self, id }).ok_or(ResponseError::ConcurrentTransactions.into())
@@ -100,7 +100,7 @@ impl Link {
         }
     }
 
-    /// Returns the producer's next epoch, if the source gave it one.
+    /// Sends the commit to the source. Returns the producer's next epoch, if the source gave it one.
     async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotPassed> {
         // The source recognizes a repeated request only in a version with the same effect on the epoch.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };

@@ -1,4 +1,5 @@
-//! The task of one mirror: what this broker's coordinators do in each phase, and when they are ready for the next.
+//! The task that syncs this broker's coordinators with the source in each phase, and reports when they are
+//! ready for the next.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -22,29 +23,31 @@ use tracing::debug;
 use super::{Kind, Relay, follow_groups::keep_first, link::Link, share_groups::ShareGroups};
 use crate::Mirror;
 
-/// The name of this part in reports.
+/// Name of this task in the mirror's report.
 const PART: &str = "groups and transactions";
-/// Between two comparisons of offsets at least, and at most. Within these it is ten times as long as the last one took.
+/// Minimum and maximum interval between offset comparisons. Within these bounds, it is 10 times the duration
+/// of the last one.
 const OFFSETS_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
-/// Between two looks at members and transactional ids.
+/// Interval between checks of group members and transactional ids.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// The same after the cut, where it only names groups.
+/// Interval between those checks after cutover, when they only report groups that still have members at the
+/// source.
 const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
-/// Between two attempts while requests wait.
+/// Interval between attempts while client requests are held.
 const CUT_INTERVAL: Duration = Duration::from_millis(10);
 /// Age in milliseconds at which an open transaction keeps a failback round from starting, or ends the round.
 const LONG_TRANSACTION_MS: i64 = 1_000;
 /// Time for which a long transaction keeps a round from starting after it was last seen. Its producer usually begins the next
 /// transaction right away.
 const LONG_TRANSACTION_MEMORY: Duration = Duration::from_secs(3);
-/// So many groups are named in a message.
+/// Maximum number of groups that a message names.
 const NAMED_GROUPS: usize = 10;
 
-/// Why a step is not done.
+/// Why a step has not completed.
 #[derive(Debug)]
 pub struct Unfinished {
     pub reason: String,
-    /// Whether it lasts until people do something.
+    /// Whether the failure persists until a user intervenes.
     pub is_refused: bool,
 }
 
@@ -60,7 +63,7 @@ impl From<milena_admin::Error> for Unfinished {
     }
 }
 
-/// What the task keeps from one step to the next.
+/// The state that the task keeps between steps.
 struct Follower {
     link: Arc<Link>,
     offsets: OffsetFollower,
@@ -70,16 +73,16 @@ struct Follower {
     orphans: Orphans,
     /// Groups with members that are connected to the source.
     left_behind: Vec<String>,
-    /// Why offsets do not follow.
+    /// The persistent error that keeps offsets from being mirrored.
     refusal: Option<String>,
     surveyed: Option<Instant>,
-    /// In this phase and round.
+    /// The coordinator partitions that are ready in this phase and round.
     ready: Option<Vec<ReadyPartition>>,
     /// The message that names long transactions, and when they were last seen.
     long_transactions: Option<(String, Instant)>,
 }
 
-/// Runs until it is dropped.
+/// Returns the task that syncs groups and transactional ids. It runs until it is dropped.
 pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
     mirror.expect_part(PART);
     let mut plans = mirror.plan_changes();
@@ -115,7 +118,7 @@ impl Follower {
     async fn act_on(&mut self, plan: &MirrorPlan) {
         let stage_of = |link: &Link| link.relay.stage(&link.image(), plan);
         let waits = matches!(stage_of(&self.link), Stage::Draining | Stage::Holding | Stage::Returning);
-        self.report(plan, waits.then(|| "the source's coordinators are being asked".to_owned()));
+        self.report(plan, waits.then(|| "waiting for the source's coordinators".to_owned()));
         loop {
             let (stage, began) = (stage_of(&self.link), Instant::now());
             let unfinished = match stage {
@@ -126,7 +129,7 @@ impl Follower {
             };
             let unfinished = unfinished.err();
             if let Some(Unfinished { reason, .. }) = &unfinished {
-                debug!(mirror = plan.name, ?stage, reason, "groups and transactions are not in step yet");
+                debug!(mirror = plan.name, %stage, reason, "groups and transactions are not in sync yet");
             }
             self.refusal = unfinished.as_ref().filter(|why| why.is_refused).map(|why| why.reason.clone());
             let holds = matches!(stage, Stage::Draining | Stage::Holding | Stage::Returning);
@@ -182,7 +185,7 @@ impl Follower {
             troubles.push(Trouble {
                 reason: "MembersAtSource".to_owned(),
                 message: format!(
-                    "these groups have members that are connected to the source, and are not moved by a cut: {}",
+                    "these groups have members that are connected to the source, which a cutover does not move: {}",
                     names.join(", ")
                 ),
                 stops_cut: false,
@@ -211,12 +214,13 @@ impl Follower {
         is_due
     }
 
-    /// Coordinators need their topics, whether or not a client has asked for one here.
+    /// Creates the coordinators' internal topics, which are needed even if no client has used this cluster
+    /// yet.
     async fn ensure_topics(&self) -> Result<(), Unfinished> {
         for topic in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             let made = topics::ensure(&self.link.relay.node, topic).await;
             made.map_err(|refusal| {
-                Unfinished::because(format!("{topic} cannot be made: {}", refusal.message))
+                Unfinished::because(format!("cannot create topic {topic}: {}", refusal.message))
             })?;
         }
         Ok(())
@@ -230,18 +234,20 @@ impl Follower {
         keep_first(&mut followed, self.shares.follow(&self.link, &groups, false).await);
         if self.is_survey_due(SURVEY_INTERVAL) {
             self.left_behind = self.link.survey_members(&groups).await?;
-            // A failure shows at the cut; until then only a cut without the source depends on it.
+            // A failure is reported during cutover. Until then, only a cutover without the source depends on
+            // this step.
             let _ = self.link.follow_transactional_ids(Stage::Following).await;
         }
         followed.and(groups.complete)
     }
 
-    /// What was done counts for the partitions that were loaded before it began, as long as their leader epochs last.
+    /// Does the work of a cutover or failback phase. The result is valid for the coordinator partitions that
+    /// were loaded before it began, until their leader epochs change.
     async fn get_ready(&mut self, plan: &MirrorPlan, stage: Stage) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
         self.ensure_topics().await?;
-        let loading = || Unfinished::because("coordinators are being loaded");
+        let loading = || Unfinished::because("coordinators are still loading");
         let mut loaded = coordinators.transactions.loaded().ok_or_else(loading)?;
         if stage != Stage::Draining {
             loaded.extend(coordinators.groups.loaded().ok_or_else(loading)?);
@@ -288,15 +294,16 @@ impl Follower {
         }
         match ids.is_empty() {
             true => Ok(()),
-            false => Err(Unfinished::because(format!("these transactions are open: {}", first_few(&ids)))),
+            false => Err(Unfinished::because(format!("these transactions are still open: {}", first_few(&ids)))),
         }
     }
 
-    /// After the cut.
+    /// Does the periodic work after cutover.
     async fn serve(&mut self, plan: &MirrorPlan) -> Result<(), Unfinished> {
         let link = self.link.clone();
         let coordinators = &link.relay.coordinators;
-        // A copy whose members have all died would never be asked anything.
+        // Turn the copies into ordinary groups now. A copy whose members have all died would never get a
+        // request that does so.
         let loaded = coordinators.groups.loaded();
         if loaded != self.ready {
             coordinators.groups.act_on_each(&mut |here, now_ms, effects| {
@@ -323,7 +330,7 @@ impl Follower {
                 };
                 Ok::<_, Unfinished>((occupied, blockers))
             };
-            // The source may be switched off by now. A failback checks again.
+            // The source may be shut down by now. A failback checks again.
             (self.left_behind, self.failback_blockers) = surveyed.await.unwrap_or_default();
         }
         Ok(())

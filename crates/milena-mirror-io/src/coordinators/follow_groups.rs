@@ -1,4 +1,4 @@
-//! Compares the groups that this broker coordinates with the source's: their offsets, and who is in them.
+//! Compares the offsets and members of the groups that this broker coordinates with the source's.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -27,41 +27,41 @@ use super::{
 };
 use crate::topics::ask::is_transient;
 
-/// So many groups are asked about in one request, or at a time where the source needs one for each.
+/// Maximum number of groups per request, or of concurrent requests if the source needs one per group.
 const GROUPS_AT_A_TIME: usize = 200;
 
-/// The mirror's groups that this broker coordinates here.
+/// The mirrored groups that this broker coordinates.
 pub struct Groups {
-    /// By their coordinator at the source.
+    /// Groups by their coordinator at the source.
     pub by_broker: BTreeMap<i32, Vec<Group>>,
     /// The source's share groups, which have no committed offsets.
     pub shares: BTreeMap<String, SourceShareGroup>,
-    /// Whether none may be missing.
+    /// An error if some groups may be missing.
     pub complete: Result<(), Unfinished>,
 }
 
-/// A group as it was here before the source was asked.
+/// A group's local state, read before the request to the source.
 #[derive(Default)]
 pub struct Group {
     pub id: String,
-    /// Of mirrored topics.
+    /// The committed offsets of mirrored topics.
     pub offsets: Known,
     pub has_undecided_offsets: bool,
     members: Vec<String>,
     is_empty_at_source: bool,
-    /// Whether a complete list of the source's groups lacks it.
+    /// Whether the group is absent from a complete list of the source's groups.
     is_unlisted: bool,
 }
 
 /// A member of a group at the source.
 pub struct Member {
     pub id: String,
-    /// Whether it is, or was, connected to this cluster.
+    /// Whether the member is, or was, connected through this cluster.
     pub is_passed_on: bool,
     pub protocol: Protocol,
 }
 
-/// By which requests a member takes part.
+/// The group protocol of a member.
 #[derive(Clone, Copy)]
 pub enum Protocol {
     Classic,
@@ -69,7 +69,7 @@ pub enum Protocol {
     Streams,
 }
 
-/// Keeps the first reason, or the first that people have to act on.
+/// Keeps the first error, unless a later one is the first that needs user action.
 pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
     if let Err(next) = next
         && kept.as_ref().err().is_none_or(|kept| next.is_refused && !kept.is_refused)
@@ -79,8 +79,9 @@ pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished
 }
 
 impl Link {
-    /// Finds the groups of both sides. A source may omit idle groups from its list, so its coordinators are also asked for the
-    /// groups that exist here, that it listed earlier, and that `spec.groups` names in full.
+    /// Finds the groups of both clusters. A source may omit idle groups from its list, so its coordinators
+    /// are also queried for the groups that exist locally, that it listed earlier, or that `spec.groups`
+    /// names in full.
     pub async fn locate_groups(&self) -> Result<Groups, Unfinished> {
         let plan = self.mirror.plan();
         let mut found = Groups { by_broker: BTreeMap::new(), shares: BTreeMap::new(), complete: Ok(()) };
@@ -166,7 +167,8 @@ impl Link {
         }
     }
 
-    /// Those that have something of the mirror's. Groups that are being loaded are there the next time.
+    /// Returns the local groups that have mirrored offsets or members. Groups that are still loading are
+    /// found next time.
     fn groups_here(&self) -> BTreeMap<String, Group> {
         let (image, mut groups) = (self.image(), BTreeMap::new());
         self.relay.coordinators.groups.act_on_each(&mut |here, _, _| {
@@ -192,7 +194,8 @@ impl Link {
         self.mirror.source().await?.broker(broker).await
     }
 
-    /// The source's offsets of mirrored topics, for each group that it answers for.
+    /// Returns the source's offsets in mirrored topics, for each group whose request succeeds. Failures go to
+    /// `outcome`.
     pub async fn fetch_offsets<'a>(
         &self,
         groups: &'a Groups,
@@ -242,8 +245,8 @@ impl Link {
         Ok(answers)
     }
 
-    /// Takes over the source's offsets. Without a `follower` this is the cutover: all are taken as they are, and only
-    /// transactions that are carried across the cutover may have offsets pending.
+    /// Copies the source's offsets. `follower` is `None` during cutover: all offsets are then copied
+    /// unchanged, and only transactions that are carried across the cutover may have offsets pending.
     pub async fn follow_offsets(
         &self,
         groups: &Groups,
@@ -311,7 +314,8 @@ impl Link {
         }
     }
 
-    /// Those of these topics that the source still has. Offsets of a cluster or a topic that was made anew say nothing of ours.
+    /// Returns the topics in `names` that still have the same identity at the source. Offsets from a
+    /// re-created cluster or topic do not apply to the local logs.
     pub async fn same_topics(&self, names: BTreeSet<&str>) -> Result<BTreeSet<String>, Unfinished> {
         let names: Vec<&str> = names.into_iter().collect();
         let source = self.mirror.source().await?;
@@ -332,7 +336,8 @@ impl Link {
         Ok(same.collect())
     }
 
-    /// Takes members that the source has given up out of the copies here. Returns the groups that have members of other clients.
+    /// Removes members that the source has dropped from the local group copies. Returns the groups that have
+    /// members connected directly to the source.
     pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
         let mut left_behind = Vec::new();
         for (broker, groups) in &groups.by_broker {
@@ -352,7 +357,7 @@ impl Link {
                     let gone: Vec<String> =
                         group.members.iter().filter(|id| !there.contains(id)).cloned().collect();
                     if !gone.is_empty() {
-                        // One that stays in the copy is given up when its session here ends.
+                        // If this fails, the member is removed when its local session expires.
                         let _ = self.copy_members(&group.id, Told::Gone(gone)).await;
                     }
                 }
@@ -362,7 +367,7 @@ impl Link {
         Ok(left_behind)
     }
 
-    /// The members of each group that a broker of the source answers for.
+    /// Returns the members of each group that the source broker can describe.
     pub async fn describe_members(
         &self,
         broker: i32,

@@ -1,5 +1,5 @@
-//! Compares the transactional ids that this broker coordinates with the source's. Producers that are connected here are in step
-//! anyway; one that began at the source may have fenced them.
+//! Compares the transactional ids that this broker coordinates with the source's. Proxying already keeps
+//! local producers in sync, but a producer that connected directly to the source may have fenced them.
 
 use std::{
     collections::BTreeMap,
@@ -25,23 +25,23 @@ use super::{
     transactions::{adoption, probe},
 };
 
-/// The way back writes to the source under transactional ids that begin so.
+/// Prefix of the transactional ids that write-back uses at the source.
 const OWN_IDS: &str = "milena-mirror.";
-/// So many ids are asked about in one request, or at a time where the source needs one for each.
+/// Maximum number of ids per request, or of concurrent requests if the source needs one per id.
 const IDS_AT_A_TIME: usize = 500;
-/// A version of EndTxn that every source has.
+/// A version of EndTxn that every source supports.
 const PROBE_VERSION: i16 = 0;
 
-/// The producer of each id here, before the source was asked.
+/// The local producer of each id, read before the request to the source.
 type Producers = BTreeMap<Arc<str>, Producer>;
-/// The transactions here that the source takes part in, before the source was asked.
+/// The local transactions that involve the source, read before the request to the source.
 type Open = BTreeMap<Arc<str>, Transaction>;
 
 impl Link {
-    /// From Draining on this succeeds only when no transaction that was proxied is between its decision and its markers.
-    /// In Holding it takes over all ids of the source.
+    /// Syncs the transactional ids with the source. From `Draining` on, this succeeds only when no proxied
+    /// transaction is between its decision and its markers. In `Holding`, it copies all of the source's ids.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
-        // Before the look at the ids: a request that is no longer counted has left its trace there.
+        // Read the count before the ids: a request that is no longer counted has already updated its id.
         let is_under_way = self.transactions_under_way.load(Ordering::SeqCst) > 0;
         let (image, mut here, mut open) = (self.image(), Producers::new(), Open::new());
         self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
@@ -61,7 +61,7 @@ impl Link {
                 return Err(Unfinished::because(format!("the transaction of {id} is being ended")));
             }
             None if is_under_way => {
-                return Err(Unfinished::because("the source has not answered a producer yet"));
+                return Err(Unfinished::because("waiting for the source to respond to a transactional producer"));
             }
             None => {}
         }
@@ -85,7 +85,8 @@ impl Link {
             };
             let mut ids: Vec<_> =
                 listed.transaction_states.into_iter().map(|one| one.transactional_id).collect();
-            // In Holding the partitions' leaders check open transactions, because no marker is stored any more.
+            // In `Holding` the partitions' leaders check open transactions, because no marker is stored any
+            // more.
             ids.retain(|id| match open.contains_key(id.as_str()) {
                 true => stage != Stage::Holding,
                 false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
@@ -123,7 +124,7 @@ impl Link {
                 keep_first(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
                 continue;
             }
-            // Its markers would reach the source's partitions after their ends were asked for.
+            // The markers would reach the source's partitions after their end offsets were read.
             if known == Some(producer) && state.is_some_and(State::is_ending) {
                 outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
             }
@@ -144,7 +145,8 @@ impl Link {
         outcome
     }
 
-    /// Before Kafka 3.0 a source only tells whether a producer is fenced, and whether its last transaction is through.
+    /// Probes each producer with EndTxn. Before Kafka 3.0, a source reveals only whether a producer is
+    /// fenced, and whether its last transaction is complete.
     async fn probe_producers(&self, here: &Producers) -> Result<(), Unfinished> {
         let (here, mut outcome) = (here.iter().collect::<Vec<_>>(), Ok(()));
         for some in here.chunks(IDS_AT_A_TIME) {
@@ -176,7 +178,7 @@ impl Link {
     }
 
     async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
-        let busy = Unfinished::because(format!("transactional id {} is being changed", adopt.id));
+        let busy = Unfinished::because(format!("transactional id {} is being updated", adopt.id));
         if !self.stage().takes_copies() {
             return Err(busy);
         }

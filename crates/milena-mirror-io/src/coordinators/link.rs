@@ -1,4 +1,4 @@
-//! The way to the coordinators of one mirror's source.
+//! Connections to the coordinators of a mirror's source.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -31,29 +31,30 @@ use tracing::{debug, warn};
 use super::{Kind, NotPassed, Relay, UNAVAILABLE, plan_of, text};
 use crate::Mirror;
 
-/// How long the source may take for what does not wait for other members.
+/// Timeout of requests to the source that do not wait for other group members.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// A member waits for a rebalance as long as it likes; the request ends with its connection.
+/// Timeout of requests that wait for a rebalance. It is effectively unlimited, because the request ends when
+/// the client disconnects.
 pub const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
-/// Connections to one broker of the source that are kept for the next requests.
+/// Maximum number of idle connections kept per source broker.
 const MAX_IDLE_CONNECTIONS: usize = 32;
-/// So many coordinators are remembered.
+/// Maximum number of cached coordinator locations.
 const MAX_KNOWN_COORDINATORS: usize = 100_000;
-/// How long a refused request is told of in the mirror's status.
+/// Time for which a rejected request appears in the mirror's status.
 const TROUBLE_LIFETIME: Duration = Duration::from_secs(60);
-/// The last version of FindCoordinator that asks for one key.
+/// The last version of FindCoordinator that takes a single key.
 const FIND_ONE: i16 = 3;
 
-/// What the requests and the task of one mirror share.
+/// The state that a mirror's proxied requests share with its task.
 pub struct Link {
     pub relay: Arc<Relay>,
     pub mirror: Arc<Mirror>,
-    /// The source's groups whose coordinator here is this broker, as it listed them last.
+    /// The source's latest listing of the groups that this broker coordinates locally.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
     /// Groups that the source no longer lists and that may still have offsets there, with the number of comparisons that found
     /// some. Azure Event Hubs lists only groups that have members.
     pub unlisted: Mutex<BTreeMap<String, u8>>,
-    /// Requests of transactions that the source may have, and this cluster's log has not yet.
+    /// Number of transaction requests that may have reached the source but are not in the local log yet.
     pub transactions_under_way: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
@@ -64,7 +65,8 @@ pub struct Link {
     troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
 }
 
-/// A connection that one request has to itself: Kafka answers those of a connection one after the other.
+/// A connection that one request uses exclusively, because Kafka handles a connection's requests one at a
+/// time.
 pub struct Call<'a> {
     pub connection: Connection,
     pub patience: Duration,
@@ -72,11 +74,12 @@ pub struct Call<'a> {
     broker: i32,
     kind: Kind,
     key: &'a str,
-    /// An answer may still come, and would hold the next request up.
+    /// Whether a response is outstanding. It would delay the next request, so the connection is then not
+    /// reused.
     is_busy: bool,
 }
 
-/// A change of a group here, which answers by its token.
+/// A change to a local group. It delivers its result through the sender.
 pub type GroupChange<'a> = Box<
     dyn FnOnce(
             &mut GroupCoordinator,
@@ -87,7 +90,7 @@ pub type GroupChange<'a> = Box<
         + 'a,
 >;
 
-/// An error for any code but 0.
+/// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, what: &str) -> Result<(), Error> {
     let refused = Error::Refused { what: what.to_owned(), error: Kafka { code, message: None } };
     if code == 0 { Ok(()) } else { Err(refused) }
@@ -124,7 +127,7 @@ impl Link {
         image.mirrors.get(&*self.mirror.name).map_or(Stage::Here, |plan| self.relay.stage(&image, plan))
     }
 
-    /// Whether a group or a transactional id is this mirror's, or was until the cut.
+    /// Returns whether a group or transactional id belongs to this mirror, or did until the cutover.
     pub fn owns(&self, image: &ClusterImage, kind: Kind, key: &str) -> bool {
         match plan_of(image, kind, key) {
             Some(plan) => *plan.name == *self.mirror.name,
@@ -132,7 +135,8 @@ impl Link {
         }
     }
 
-    /// The topic, if it is this mirror's. While the source serves, topics that an earlier cutover made local are excluded.
+    /// Returns the topic if it belongs to this mirror. While the source serves, topics that an earlier
+    /// cutover made local are excluded.
     pub fn topic<'a>(&self, image: &'a ClusterImage, name: &str) -> Option<&'a Arc<Topic>> {
         let plan = image.mirrors.get(&*self.mirror.name);
         let source_serves = plan.is_some_and(|plan| matches!(plan.phase, Phase::Following | Phase::Draining));
@@ -140,7 +144,7 @@ impl Link {
         (!source_serves || !topic.is_cut_over()).then_some(topic)
     }
 
-    /// The source's broker that coordinates a group or a transactional id.
+    /// Returns the source broker that coordinates a group or transactional id.
     pub async fn find_coordinator(&self, kind: Kind, key: &str) -> Result<i32, Error> {
         if let Some(broker) = self.coordinators.lock().get(&(kind, key.to_owned())) {
             return Ok(*broker);
@@ -160,13 +164,13 @@ impl Link {
         self.coordinators.lock().remove(&(kind, key.to_owned()));
     }
 
-    /// Closes the connections that are not in use, and forgets where they led.
+    /// Closes the idle connections and clears the coordinator cache.
     pub fn disconnect(&self) {
         *self.idle.lock() = HashMap::new();
         *self.coordinators.lock() = HashMap::new();
     }
 
-    /// A connection to the source's coordinator.
+    /// Returns an exclusive connection to the source's coordinator.
     pub fn call<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, Result<Call<'a>, NotPassed>> {
         let connect = async move {
             let broker = self.find_coordinator(kind, key).await?;
@@ -191,9 +195,9 @@ impl Link {
         idle.pop()
     }
 
-    /// What a client is told of an error on the way to the source.
+    /// Converts a failed request to the source into the error for the client.
     fn fail(&self, kind: Kind, key: &str, error: &Error) -> NotPassed {
-        debug!(mirror = &*self.mirror.name, key, %error, "a request could not be passed on");
+        debug!(mirror = &*self.mirror.name, key, %error, "cannot proxy a request to the source");
         self.forget_coordinator(kind, key);
         match error {
             Error::Unsupported { .. } => ResponseError::UnsupportedVersion.into(),
@@ -204,29 +208,30 @@ impl Link {
         }
     }
 
-    /// Whether the mirror's login lacks a right. Clients take that for their own lack, so people are told.
+    /// Reports an authorization error in the mirror's status, and returns whether `code` is one. Clients
+    /// would otherwise blame their own ACLs.
     fn tell_if_refused(&self, code: i16, key: &str) -> bool {
         let lacks = [
-            (ResponseError::GroupAuthorizationFailed, "the group"),
-            (ResponseError::TransactionalIdAuthorizationFailed, "the transactional id"),
-            (ResponseError::TopicAuthorizationFailed, "a topic of"),
+            (ResponseError::GroupAuthorizationFailed, "group"),
+            (ResponseError::TransactionalIdAuthorizationFailed, "transactional id"),
+            (ResponseError::TopicAuthorizationFailed, "a topic used by"),
         ];
         let Some((_, what)) = lacks.into_iter().find(|(error, _)| error.code() == code) else { return false };
         let message = format!(
-            "the source refuses the mirror's login for {what} {key}: give it the application's rights"
+            "the source denies the mirror's principal access to {what} {key}: grant it the same ACLs as the application"
         );
         self.tell("RequestsRefused", message);
         true
     }
 
-    /// Has the mirror's status tell of something that clients ask in vain.
+    /// Reports in the mirror's status why client requests fail, and logs the first occurrence.
     pub fn tell(&self, reason: &'static str, message: String) {
         if self.troubles.lock().insert(reason, (Instant::now(), message.clone())).is_none() {
             warn!(mirror = &*self.mirror.name, "{message}");
         }
     }
 
-    /// What was told of lately.
+    /// Returns the recently reported troubles.
     pub fn troubles(&self) -> Vec<Trouble> {
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
@@ -238,7 +243,8 @@ impl Link {
         troubles.iter().map(trouble).collect()
     }
 
-    /// Ends once the source's answer to a request counts no more, and says what becomes of the request.
+    /// Waits until responses from the source can no longer be applied, and returns the outcome for the
+    /// request.
     fn wait_for_cut<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, NotPassed> {
         Box::pin(async move {
             let mut changes = self.relay.node.view_changes();
@@ -247,8 +253,9 @@ impl Link {
         })
     }
 
-    /// Changes a group here by what the source has said, and waits until that is committed. Nothing changes after the cut:
-    /// the stage is read under the coordinator's lock, so no request was answered here before.
+    /// Applies a result from the source to a local group, and waits until the change is committed. Nothing is
+    /// applied after cutover: the stage is read under the coordinator's lock, so the change cannot follow a
+    /// request that was handled locally.
     pub fn change_group<'a>(
         &'a self,
         group_id: &'a str,
@@ -273,7 +280,7 @@ impl Link {
 }
 
 impl Call<'_> {
-    /// The version in which a request would be asked; -1 where the source has none.
+    /// Returns the version that a request would use, or -1 if the source supports none.
     pub fn version<R: Request>(&self, newest: i16) -> i16 {
         self.connection.version::<R>(newest).unwrap_or(-1)
     }
@@ -292,7 +299,8 @@ impl Call<'_> {
         answer.ok_or(UNAVAILABLE)
     }
 
-    /// Waits for an exchange on this connection. Nothing is sent twice: the client knows best what may be.
+    /// Runs an exchange on this connection. It is never retried, because only the client knows whether that
+    /// is safe.
     pub fn run<'a>(
         &'a mut self,
         exchange: BoxFuture<'a, Result<(), Error>>,
@@ -313,7 +321,8 @@ impl Call<'_> {
         })
     }
 
-    /// Takes note of an error code of the source, and fails with it.
+    /// Fails if the source returned an error code. Also drops a stale coordinator from the cache and reports
+    /// authorization errors.
     pub fn check(&self, code: i16) -> Result<(), NotPassed> {
         let moved = [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable];
         if moved.iter().any(|error| error.code() == code) {

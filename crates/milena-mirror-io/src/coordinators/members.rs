@@ -1,4 +1,4 @@
-//! What members of groups ask, and what tools ask about groups.
+//! Proxies group membership requests and group admin requests.
 
 use std::time::Duration;
 
@@ -29,19 +29,22 @@ use super::{
     text,
 };
 
-/// Newer versions of JoinGroup have answers that an older client would not understand.
+/// The JoinGroup version for older clients, which would not understand the responses of newer versions.
 const PLAIN_JOIN: i16 = 3;
-/// From these versions on requests name static members. At an older source they are ordinary ones.
+/// The first JoinGroup version with static membership. An older source treats static members as dynamic ones.
 const STATIC_JOIN: i16 = 5;
+/// The first version of SyncGroup, Heartbeat and LeaveGroup with static membership.
 const STATIC_MEMBER: i16 = 3;
-/// All members of a generation are answered at once; those within this time share a record.
+/// Delay before a group's copy is written. All members of a generation get their responses at once, so they
+/// can share one record.
 const GATHERING: Duration = Duration::from_millis(5);
 
 impl Relay {
-    /// JoinGroup: the error code and the answer. `member` is the same request in this cluster's terms.
+    /// Proxies JoinGroup, and returns the error code and the response. `member` converts the request for the
+    /// local coordinator.
     ///
     /// # Errors
-    /// See [`NotPassed`], here and below.
+    /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn join(
         &self,
         version: i16,
@@ -80,14 +83,14 @@ impl Relay {
         Ok((answer.error_code, response))
     }
 
-    /// SyncGroup.
+    /// Proxies SyncGroup.
     pub async fn sync(&self, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, NotPassed> {
         let link = self.route(Kind::Group, &asked.group_id).await?;
         let mut call = link.call(Kind::Group, &asked.group_id).await?;
         let mut request = asked.clone();
         request.group_instance_id.take_if(|_| call.version::<SyncGroupRequest>(i16::MAX) < STATIC_MEMBER);
         call.patience = REBALANCE_TIMEOUT;
-        // The newest version must name the protocol, which an older client has not.
+        // The newest version requires the protocol type and name, which an older client does not send.
         let newest = if asked.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
         let answer = call.ask(&request, newest).await?;
         call.check(answer.error_code)?;
@@ -98,7 +101,7 @@ impl Relay {
         Ok(answer.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
     }
 
-    /// Heartbeat.
+    /// Proxies Heartbeat.
     pub async fn heartbeat(&self, asked: &HeartbeatRequest) -> Result<(), NotPassed> {
         let link = self.route(Kind::Group, &asked.group_id).await?;
         let mut call = link.call(Kind::Group, &asked.group_id).await?;
@@ -108,7 +111,7 @@ impl Relay {
         call.check(answer.error_code)
     }
 
-    /// LeaveGroup.
+    /// Proxies LeaveGroup.
     pub async fn leave(
         &self,
         group_id: &str,
@@ -132,7 +135,7 @@ impl Relay {
         Ok(left)
     }
 
-    /// ConsumerGroupHeartbeat. `member` is the same request in this cluster's terms.
+    /// Proxies ConsumerGroupHeartbeat. `member` is the same request, converted for the local coordinator.
     pub async fn consumer_heartbeat(
         &self,
         version: i16,
@@ -146,15 +149,15 @@ impl Relay {
         request.subscribed_topic_regex.take_if(|regex| regex.is_empty() && member.member_epoch == JOINING);
         let needs = i16::from(request.subscribed_topic_regex.is_some());
         if call.version::<ConsumerGroupHeartbeatRequest>(version) < needs {
-            let message = "this cluster mirrors one without the consumer protocol: set group.protocol=classic until the cut";
+            let message = "the mirror's source does not support the consumer protocol: set group.protocol=classic until cutover";
             let refusal = ConsumerGroupHeartbeatResponse::default().with_error_message(Some(text(message)));
             return Ok(refusal.with_error_code(ResponseError::UnsupportedVersion.code()));
         }
         let is_own = |name: &&String| image.topic(name).is_some() && link.topic(&image, name).is_none();
         if let Some(topic) = member.topics.iter().flatten().find(is_own) {
             let message = format!(
-                "the source cannot assign {topic}, which is not mirrored, to group {group_id}: \
-                 leave the group out of spec.groups, or use group.protocol=classic"
+                "the source cannot assign topic {topic} to group {group_id}, because the topic is not mirrored: exclude the \
+                 group from spec.groups, or use group.protocol=classic"
             );
             link.tell("GroupNeedsOwnTopic", message);
         }
@@ -163,7 +166,8 @@ impl Relay {
         }
         let mut answer = call.ask(&request, version).await?;
         if call.check(answer.error_code).is_err() {
-            // After the way back the source may not have the group. Only this error lets a member join again.
+            // After a failback, the source may not have the group. Only `UNKNOWN_MEMBER_ID` makes a member
+            // rejoin.
             if answer.error_code == Error::GroupIdNotFound.code() && member.member_epoch != JOINING {
                 answer.error_code = Error::UnknownMemberId.code();
             }
@@ -182,7 +186,8 @@ impl Relay {
         Ok(answer)
     }
 
-    /// DescribeGroups, one group. This cluster describes one that the source lacks, and any while it is away.
+    /// Proxies DescribeGroups for one group. This cluster describes the group itself if the source lacks it
+    /// or is unavailable.
     pub async fn describe(
         &self,
         group_id: &GroupId,
@@ -202,7 +207,7 @@ impl Relay {
         Ok(group.with_error_message(None))
     }
 
-    /// ConsumerGroupDescribe, in the same way.
+    /// Proxies ConsumerGroupDescribe for one group, with the same fallback as [`Self::describe`].
     pub async fn describe_consumer(
         &self,
         group_id: &GroupId,
@@ -229,7 +234,7 @@ impl Relay {
         Ok(group)
     }
 
-    /// DeleteGroups, one group. This cluster deletes its own part afterwards.
+    /// Proxies DeleteGroups for one group. The caller deletes the local state afterward.
     pub async fn delete_group(&self, group_id: &str) -> Result<(), NotPassed> {
         let link = self.route(Kind::Group, group_id).await?;
         let mut call = link.call(Kind::Group, group_id).await?;
@@ -245,7 +250,8 @@ impl Relay {
             .await
     }
 
-    /// Puts the sources' groups among this broker's own. Their states are those at the source, where all members are.
+    /// Merges the sources' groups into this broker's list. The source's group state wins, because the source
+    /// knows all members.
     pub fn list_with_sources(&self, groups: &mut Vec<ListedGroup>) {
         let links: Vec<_> = self.links.lock().values().filter_map(std::sync::Weak::upgrade).collect();
         for link in links.iter().filter(|link| link.stage().takes_copies()) {
@@ -265,7 +271,7 @@ impl Relay {
     }
 }
 
-/// An old source tells neither state nor type.
+/// Copies the fields that the source reported. An old source reports neither the state nor the type.
 fn take_over_listing(group: &mut ListedGroup, theirs: ListedGroup) {
     for (own, theirs) in [
         (&mut group.protocol_type, theirs.protocol_type),
@@ -278,7 +284,8 @@ fn take_over_listing(group: &mut ListedGroup, theirs: ListedGroup) {
     }
 }
 
-/// Whether ConsumerGroupDescribe says so; Kafka 3 announces the API and refuses it.
+/// Returns whether a ConsumerGroupDescribe error means that there is no such group. Kafka 3 advertises the
+/// API but rejects it.
 pub fn lacks_consumer_group(code: i16) -> bool {
     code == Error::GroupIdNotFound.code() || code == Error::UnsupportedVersion.code()
 }
@@ -287,14 +294,14 @@ pub fn here_if_away(why: NotPassed) -> NotPassed {
     if why == UNAVAILABLE { NotPassed::Here } else { why }
 }
 
-/// The source takes every member that is connected here for the mirror.
+/// Restores a proxied member's client id and host. The source sees the mirror's instead.
 fn name_client(copied: &[CopiedMember], member_id: &str, client_id: &mut StrBytes, host: &mut StrBytes) {
     if let Some(member) = copied.iter().find(|member| member.member_id == member_id) {
         (*client_id, *host) = (text(&member.client_id), text(&member.client_host));
     }
 }
 
-/// Takes one member out of a classic group of the source. The answer is the error code.
+/// Removes a member from a classic group at the source, and returns the error code.
 pub async fn leave(
     connection: &Connection,
     group_id: &str,
@@ -312,7 +319,7 @@ pub async fn leave(
     Ok(if answer.error_code == 0 { own } else { answer.error_code })
 }
 
-/// The same for a group of the consumer protocol.
+/// Removes a member from a consumer-protocol group at the source.
 pub async fn leave_consumer_group(
     connection: &Connection,
     group_id: &str,
@@ -324,7 +331,7 @@ pub async fn leave_consumer_group(
 }
 
 impl Link {
-    /// Writes what the source has told a member to the group's log here.
+    /// Writes the source's response to a member to the group's local log.
     pub async fn copy_members(&self, group_id: &str, told: Told) -> Result<(), NotPassed> {
         let gathers = matches!(told, Told::Joined(_) | Told::Assigned { .. });
         self.change_group(
@@ -343,7 +350,7 @@ impl Link {
                 group_id,
                 Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {
                     true => coordinator.write_copy(group_id, token, now_ms, effects),
-                    // The coordinator was loaded anew meanwhile.
+                    // The coordinator was reloaded in the meantime.
                     false => effects.replies.push((token, Response::Copied(Err(Error::NotCoordinator)))),
                 }),
             )
@@ -360,7 +367,7 @@ impl Link {
             .unwrap_or_default()
     }
 
-    /// The id that a topic of the source has here. Only a few have another.
+    /// Returns the local id of a source topic. The two ids differ only for a few topics.
     fn own_topic_id(&self, image: &ClusterImage, source_id: Uuid) -> Uuid {
         if image.topic_by_id(source_id).is_some() {
             return source_id;

@@ -1,5 +1,6 @@
-//! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. The source has the offsets of mirrored topics; those of this
-//! cluster's own topics stay here. No leader epoch goes either way: each cluster counts its own.
+//! Proxies OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. The source owns the offsets of
+//! mirrored topics, and offsets of local topics stay in this cluster. Leader epochs are dropped in both
+//! directions, because each cluster has its own.
 
 use std::{
     collections::BTreeMap,
@@ -36,47 +37,47 @@ use milena_node::coordinators::Codes;
 
 use super::{Kind, NotPassed, Relay, UNAVAILABLE, link::Call, text};
 
-/// The last version of OffsetCommit that knows generations alone.
+/// The last version of OffsetCommit with generation ids only, and no member epochs.
 const CLASSIC_COMMIT: i16 = 8;
-/// From this version on OffsetCommit names static members.
+/// The first version of OffsetCommit with static membership.
 const STATIC_COMMIT: i16 = 7;
-/// From this version on TxnOffsetCommit names the member.
+/// The first version of TxnOffsetCommit that identifies the member.
 const FENCED_TXN_COMMIT: i16 = 3;
-/// The last version of TxnOffsetCommit that adds nothing to the transaction.
+/// The last version of TxnOffsetCommit that does not implicitly add the offsets to the transaction.
 const EXPLICIT_TXN_COMMIT: i16 = 4;
-/// From this version on OffsetFetch can wait for transactions.
+/// The first version of OffsetFetch that can require stable offsets.
 const STABLE_FETCH: i16 = 7;
-/// From this version on it names several groups.
+/// The first version of OffsetFetch that takes several groups.
 const BATCHED_FETCH: i16 = 8;
 
-/// The transaction that offsets are committed in.
+/// The transaction in which offsets are committed.
 #[derive(Clone, Copy)]
 pub struct InTransaction<'a> {
-    /// Its transactional id.
+    /// The transactional id.
     pub id: &'a str,
-    /// Its producer.
+    /// The producer id and epoch.
     pub producer: Producer,
-    /// What its records here rest on.
+    /// The proof that the transaction is still open, which the local append checks.
     pub guard: Guard,
     /// The version of the client's request.
     pub version: i16,
 }
 
-/// What is asked of one group's offsets.
+/// One group's part of an OffsetFetch request.
 #[derive(Clone, Copy)]
 pub struct Wanted<'a> {
     pub group_id: &'a str,
     /// Id and epoch of a member of the consumer protocol.
     pub member: (Option<&'a str>, i32),
-    /// None: all.
+    /// The topics to fetch, or `None` for all.
     pub topics: Option<&'a [FetchTopic]>,
 }
 
 impl Relay {
-    /// OffsetCommit and TxnOffsetCommit: the error codes of the partitions that were refused.
+    /// Proxies OffsetCommit or TxnOffsetCommit, and returns the error codes of the rejected partitions.
     ///
     /// # Errors
-    /// See [`NotPassed`], here and below.
+    /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn commit(
         &self,
         asked: &CommitRequest,
@@ -113,7 +114,7 @@ impl Relay {
                     return Err(ResponseError::PolicyViolation.into());
                 }
                 Some(transaction) => {
-                    // A source that cannot fence a former member leaves that to the copy of the group.
+                    // An old source cannot fence a former member, so the local copy of the group does it.
                     if call.version::<TxnOffsetCommitRequest>(i16::MAX) < FENCED_TXN_COMMIT {
                         validate().await??;
                     }
@@ -133,18 +134,19 @@ impl Relay {
         }
         let is_taken = |topic: &CommitTopic| topic.topic_id.is_none() && !topic.partitions.is_empty();
         if let Some(code) = codes.values().next().filter(|_| !taken.topics.iter().any(is_taken)) {
-            // The source may have refused the member: then its other offsets do not count either.
+            // The source may have rejected the member itself, so its offsets for local topics are rejected
+            // too.
             if taken.topics.iter().any(|topic| !topic.partitions.is_empty()) {
                 return Err(NotPassed::Failed(*code));
             }
             return Ok(codes);
         }
-        // The log would refuse it, too, and with it all that the coordinator has done since.
+        // The log would reject this producer too, and that would fail all of the coordinator's later writes.
         if let Some(InTransaction { producer, .. }) = transaction
             && let Some(partition) = groups.replica_of(group_id)
             && partition.check_producer(producer, None).is_err()
         {
-            // What the source has taken follows from there.
+            // The next comparison copies the offsets that the source accepted.
             let has_own = mirrored.topics.len() < asked.topics.len();
             return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
         }
@@ -159,8 +161,8 @@ impl Relay {
         Ok(codes)
     }
 
-    /// Commits the offsets of an open transaction that a failback round is waiting for. Returns None outside a round, and once
-    /// the round has begun to write offsets to the source.
+    /// Commits the offsets of an open transaction that a failback round is waiting for. Returns `None`
+    /// outside a round, and once the round has begun to write offsets to the source.
     async fn commit_during_failback(
         &self,
         asked: &CommitRequest,
@@ -191,7 +193,8 @@ impl Relay {
         if is_admitted { rejected_partitions(committed?).map(Some) } else { Ok(None) }
     }
 
-    /// OffsetFetch, one group. While the source is away, what has followed is told to clients that ask for no stable offsets.
+    /// Proxies OffsetFetch for one group. While the source is unavailable, clients that do not require stable
+    /// offsets get the mirrored ones.
     pub async fn fetch(
         &self,
         group_id: &str,
@@ -201,14 +204,16 @@ impl Relay {
     ) -> Result<Vec<FetchedTopic>, NotPassed> {
         let link = self.route(Kind::Group, group_id).await?;
         let (image, plan) = (link.image(), link.mirror.plan());
-        // A member may be assigned a topic a moment before that is here. Without its offset it would begin anew.
+        // A member may be assigned a topic just before it exists locally. Without its offset, the member
+        // would reset its position.
         let is_mirrored = |name: &str| match image.topic(name) {
             Some(_) => link.topic(&image, name).is_some(),
             None => is_taken_by(&plan, name),
         };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
-        // First: a transaction that ends here meanwhile has ended there, too.
+        // Read the local offsets first: a transaction that ends here in the meantime has ended at the source
+        // too.
         let found = self.coordinators.groups.with(group_id, |here, _, _| match topics {
             Some(topics) => here.fetch(group_id, topics, stable),
             None => here.fetch_all(group_id, stable),
@@ -252,7 +257,8 @@ impl Relay {
         Ok(found)
     }
 
-    /// OffsetDelete: the error codes of the partitions that were refused. This cluster deletes the others afterwards.
+    /// Proxies OffsetDelete, and returns the error codes of the rejected partitions. The caller deletes the
+    /// other offsets locally afterward.
     pub async fn delete_offsets(
         &self,
         group_id: &str,
@@ -287,7 +293,7 @@ impl Relay {
     }
 }
 
-/// Commits offsets at the source. The answer is the error code of each.
+/// Commits offsets at the source, and returns the error code of each partition.
 pub async fn commit(connection: &Connection, asked: &CommitRequest) -> milena_admin::Result<Codes> {
     let newest = if asked.knows_group_id_not_found { i16::MAX } else { CLASSIC_COMMIT };
     let is_static = connection.version::<OffsetCommitRequest>(newest)? >= STATIC_COMMIT;
@@ -362,7 +368,7 @@ async fn commit_in_transaction(
     Ok(codes)
 }
 
-/// Asks a coordinator of the source for offsets: error code and offsets of each group, in their order.
+/// Fetches offsets from a source coordinator. Returns each group's error code and offsets, in request order.
 pub async fn fetch(
     connection: &Connection,
     wanted: &[Wanted<'_>],

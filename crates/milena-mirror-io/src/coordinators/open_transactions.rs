@@ -28,7 +28,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The states in which a coordinator will still write markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Offsets that are pending in a transaction here, and whose committed value is the source's. The cutover leaves them alone.
+/// Offsets that are pending in a local transaction, and whose committed value equals the source's. The
+/// cutover leaves them unchanged.
 #[derive(Default)]
 pub struct CarriedOffsets(BTreeMap<String, BTreeSet<(Arc<str>, i32)>>);
 
@@ -76,7 +77,7 @@ impl Link {
         is_settled.then_some(open).ok_or_else(unavailable)
     }
 
-    /// Returns the ongoing transactions of the source, or None if it cannot list them (before Kafka 3.0).
+    /// Returns the ongoing transactions of the source, or `None` if it cannot list them (before Kafka 3.0).
     pub async fn open_at_source(&self) -> milena_admin::Result<Option<Vec<OpenTransaction>>> {
         let (source, mut open) = (self.mirror.source().await?, Vec::new());
         for (broker, listed) in source.ask_all(&list_request(&[State::Ongoing]), i16::MAX).await? {
@@ -139,7 +140,7 @@ fn list_request(states: &[State]) -> ListTransactionsRequest {
         .with_state_filters(states.iter().map(|state| state.name().into()).collect())
 }
 
-/// Returns None if nothing is listed.
+/// Returns the request that describes the listed transactions, or `None` if there are none.
 fn describe_request(
     listed: ListTransactionsResponse,
 ) -> milena_admin::Result<Option<DescribeTransactionsRequest>> {

@@ -26,7 +26,8 @@ impl Link {
         }
     }
 
-    /// Returns None if the producer has left nothing in the transaction's mirrored partitions.
+    /// Reads the outcome from the source's logs. Returns `None` if the producer wrote nothing to the
+    /// transaction's mirrored partitions.
     async fn outcome_in_logs(&self, here: &Transaction) -> Result<Option<bool>, Error> {
         let (image, source, mut outcome) = (self.image(), self.mirror.source().await?, None);
         for (name, indexes) in &here.partitions {
@@ -45,8 +46,9 @@ impl Link {
         Ok(outcome)
     }
 
-    /// Decides for a transaction that has only offsets at the source. An abort by a timeout or by a successor uses up the next
-    /// epoch, so a successor that holds that epoch found the transaction committed.
+    /// Infers the outcome of a transaction that has only offsets at the source. An abort by a timeout or by a
+    /// successor uses up the next epoch, so a successor that holds that epoch found the transaction
+    /// committed.
     async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotPassed> {
         let mut call = self.call(Kind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
@@ -66,8 +68,8 @@ impl Link {
     }
 }
 
-/// Returns whether the last transaction of a producer epoch in a log was committed, or None if the log has no batch of that
-/// epoch. Fails while the marker is missing.
+/// Returns whether the last transaction of a producer epoch in a log was committed, or `None` if the log has
+/// no batch of that epoch. Fails while the marker is missing.
 async fn last_outcome(log: Log<'_>, producer: Producer) -> Result<Option<bool>, Error> {
     let (start, mut end, mut next_marker) = (log.start().await?, log.end().await?, None);
     while end > start {

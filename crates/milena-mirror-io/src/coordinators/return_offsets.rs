@@ -1,4 +1,5 @@
-//! The way back: what groups have committed here since the cut is committed at the source.
+//! Writes the offsets that groups have committed locally since the cutover back to the source, during
+//! failback.
 
 use milena_coordinators::groups::{
     classic::LeavingMember,
@@ -24,7 +25,8 @@ pub fn members_at_source(group_id: &str) -> Blocker {
 }
 
 impl Link {
-    /// Predicts the blockers of [`Link::return_offsets`] without writing. `occupied` names the groups with members at the source.
+    /// Predicts the blockers of [`Self::write_back_offsets`] without writing. `occupied` names the groups
+    /// with members at the source.
     pub async fn failback_blockers(
         &self,
         groups: &Groups,
@@ -64,7 +66,7 @@ impl Link {
         outcome.and(groups.complete).map(|()| blockers)
     }
 
-    /// Returns false if members at the source prevent the commit.
+    /// Commits one group's offsets at the source. Returns false if members at the source prevent the commit.
     async fn return_group(&self, broker: i32, group: &Group, theirs: &Theirs) -> Result<bool, Unfinished> {
         let mut topics: Vec<CommitTopic> = Vec::new();
         for ((name, partition), value) in offsets_to_return(&group.offsets, theirs) {
@@ -83,13 +85,14 @@ impl Link {
         if topics.is_empty() {
             return Ok(true);
         }
-        let unknown = || Unfinished::because(format!("the source does not describe group {}", group.id));
+        let unknown = || Unfinished::because(format!("cannot describe group {} at the source", group.id));
         let members =
             self.describe_members(broker, vec![&group.id]).await?.remove(&group.id).ok_or_else(unknown)?;
         if members.iter().any(|member| !member.is_passed_on) {
             return Ok(false);
         }
-        // Members from before the cut whose sessions there have not ended yet. Only an empty group takes offsets from outside.
+        // Remove members from before the cutover whose sessions have not expired. Only an empty group accepts
+        // commits from a non-member.
         let connection = self.connect(broker).await?;
         for member in members {
             match member.protocol {

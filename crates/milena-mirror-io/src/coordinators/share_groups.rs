@@ -103,7 +103,7 @@ impl ShareGroups {
         self.0.iter().filter(|(_, followed)| !followed.gaps.is_empty()).map(blocker).collect()
     }
 
-    /// Returns the condition that explains what is not mirrored, if the source has share groups.
+    /// Returns the condition that explains the limits of share group mirroring, if the source has share groups.
     pub fn trouble(&self) -> Option<Trouble> {
         let message = format!(
             "only the start offsets of these share groups are mirrored, and only while they have no members here: {}. Stop \

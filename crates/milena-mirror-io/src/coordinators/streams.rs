@@ -1,5 +1,5 @@
-//! Streams groups. Tasks are the same on both sides, so requests and answers pass as they are. No copy of the group is kept
-//! here: its members join anew after the cut, and go on from its offsets.
+//! Proxies Streams groups. Tasks are the same in both clusters, so requests and responses are not translated.
+//! No local copy of the group is kept: its members rejoin after cutover and resume from its offsets.
 
 use kafka_protocol::protocol::StrBytes;
 use milena_admin::Connection;
@@ -17,17 +17,17 @@ use super::{
 };
 
 impl Relay {
-    /// Whether a mirror's source coordinates a group.
+    /// Returns whether a mirror's source coordinates a group.
     pub fn follows_group(&self, group_id: &str) -> bool {
         plan_of(&self.node.view().image, Kind::Group, group_id).is_some()
     }
 
-    /// Whether a mirror names a group, before its cut or after it.
+    /// Returns whether a mirror's patterns match a group, before or after cutover.
     pub fn has_named_group(&self, group_id: &str) -> bool {
         self.node.view().image.mirrors.values().any(|plan| plan.groups.matches(group_id))
     }
 
-    /// StreamsGroupHeartbeat.
+    /// Proxies StreamsGroupHeartbeat.
     pub async fn streams_heartbeat(
         &self,
         version: i16,
@@ -37,7 +37,7 @@ impl Relay {
         let mut call = link.call(Kind::Group, &asked.group_id).await?;
         if call.version::<StreamsGroupHeartbeatRequest>(version) < 0 {
             let message =
-                "this cluster mirrors one without Streams groups: set group.protocol=classic until the cut";
+                "the mirror's source does not support Streams groups: set group.protocol=classic until cutover";
             return Ok(StreamsGroupHeartbeatResponse {
                 error_code: Error::UnsupportedVersion.code(),
                 error_message: Some(text(message)),
@@ -45,14 +45,15 @@ impl Relay {
             });
         }
         let mut answer = call.ask(asked, version).await?;
-        // The member gets the error with its message.
+        // The response is returned even on error, so that the member gets the error message.
         let _ = call.check(answer.error_code);
-        // A description would be sent here, where there is no such group.
+        // The member would send the description to this cluster, which does not have the group.
         answer.topology_description_required = false;
         Ok(answer)
     }
 
-    /// StreamsGroupDescribe, one group. This cluster describes one that the source lacks, and any while it is away.
+    /// Proxies StreamsGroupDescribe for one group. This cluster describes the group itself if the source
+    /// lacks it or is unavailable.
     pub async fn describe_streams(
         &self,
         group_id: &StrBytes,
@@ -75,7 +76,7 @@ impl Relay {
     }
 }
 
-/// Takes a member out of a Streams group at the source.
+/// Removes a member from a Streams group at the source.
 pub async fn leave_streams_group(
     connection: &Connection,
     group_id: &str,

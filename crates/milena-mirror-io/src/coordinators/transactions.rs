@@ -1,5 +1,6 @@
-//! What transactional producers ask. The source decides, and this broker's coordinator then does the same. Its markers go to
-//! this cluster's groups and own topics; in a mirrored partition it waits for the source's.
+//! Proxies the requests of transactional producers. The source decides, and the local coordinator then
+//! applies the same change. The local coordinator writes markers to local groups and topics. In mirrored
+//! partitions, it waits for the source's markers.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -27,16 +28,17 @@ use super::{
     text,
 };
 
-/// From this version on InitProducerId says which producer goes on (KIP-360).
+/// The first version of InitProducerId that carries the current producer id and epoch (KIP-360).
 const RESUMING_INIT: i16 = 3;
 /// The last version of AddPartitionsToTxn that is for clients.
 const CLIENT_ADD: i16 = 3;
-/// The last version of EndTxn that leaves the epoch as it is.
+/// The last version of EndTxn that does not bump the producer epoch.
 pub const PLAIN_END: i16 = 4;
-/// A transaction does not time out here for so long after the source was asked to end it.
+/// Time in milliseconds for which the local timeout is postponed after the source is asked to end a
+/// transaction.
 const END_GRACE_MS: i64 = 30_000;
 
-/// A change of a transactional id here, which answers by its token.
+/// A change to a local transactional id. It delivers its result through the sender.
 pub type Change<'a> = Box<
     dyn FnOnce(
             &mut TransactionCoordinator,
@@ -47,8 +49,8 @@ pub type Change<'a> = Box<
         + 'a,
 >;
 
-/// Counts a request that a cut has to wait for. It is taken before the stage is read, and the mirror's task reads the count
-/// after the stage: one of them sees the other.
+/// Counts a request that a cutover must wait for. A request increments the count before it reads the stage,
+/// and the mirror's task reads the count after the stage, so at least one of them sees the other.
 struct UnderWay(Arc<Link>);
 
 impl UnderWay {
@@ -81,10 +83,10 @@ impl Relay {
         }
     }
 
-    /// InitProducerId with a transactional id.
+    /// Proxies InitProducerId for a transactional id.
     ///
     /// # Errors
-    /// See [`NotPassed`], here and below.
+    /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotPassed> {
         let counted = self.admit_ending(&asked.id).await?;
         let link = &counted.0;
@@ -99,7 +101,7 @@ impl Relay {
             Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
                 (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
             }
-            // An old source gives the next epoch to any producer, also to one that is fenced.
+            // An old source would give the next epoch even to a fenced producer, so probe first.
             Some(producer) => {
                 let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
                 if code != Error::InvalidTxnState.code() {
@@ -117,7 +119,7 @@ impl Relay {
         Ok(producer)
     }
 
-    /// AddPartitionsToTxn, and AddOffsetsToTxn for `group_id`.
+    /// Proxies AddPartitionsToTxn, or AddOffsetsToTxn if `group_id` is set.
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotPassed> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
@@ -165,7 +167,7 @@ impl Relay {
             let mut call = link.call(Kind::Transaction, id).await?;
             add_partitions(&mut call, version, asked, topics).await?;
         } else if open.is_none() {
-            // The group's coordinator asks the source, once the transaction is open here.
+            // The group's coordinator sends the request to the source, once the transaction is open locally.
             return Err(NotPassed::Here);
         }
         if known != Some(asked.producer) {
@@ -180,7 +182,8 @@ impl Relay {
         Ok(())
     }
 
-    /// A transaction that the source does not know cannot write to its partitions.
+    /// Rejects mirrored partitions if the transactional id is not mirrored, because the source would not know
+    /// the transaction.
     fn check_partitions(&self, asked: &Add) -> Result<(), NotPassed> {
         let image = &self.node.view().image;
         for name in asked.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
@@ -194,7 +197,8 @@ impl Relay {
         Ok(())
     }
 
-    /// For a producer that sends no AddOffsetsToTxn itself (KIP-890), by the group's coordinator.
+    /// Sends AddOffsetsToTxn to the source for a producer that does not send it itself (KIP-890). The group's
+    /// coordinator calls this.
     pub async fn add_offsets(&self, id: &str, producer: Producer, group_id: &str) -> Result<(), NotPassed> {
         if matches!(self.stage_of(Kind::Transaction, id), Some((Stage::Returning, _))) {
             return Err(NotPassed::Here);
@@ -202,17 +206,17 @@ impl Relay {
         self.find_link(Kind::Transaction, id).await?.add_offsets(i16::MAX, id, producer, group_id).await
     }
 
-    /// EndTxn: the producer that goes on, where the source gave it another epoch.
+    /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
     pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotPassed> {
         if matches!(self.stage_of(Kind::Transaction, &asked.id), None | Some((Stage::Returning, _))) {
             return Err(NotPassed::Here);
         }
         let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
-        // What the source has decided is written here, even if the client goes away.
+        // Spawn a task, so that the source's decision is recorded locally even if the client disconnects.
         tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
     }
 
-    /// DescribeTransactions, one id. This cluster describes what the source cannot.
+    /// Proxies DescribeTransactions for one id. This cluster describes the id itself if the source cannot.
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionState, NotPassed> {
         let link = self.route(Kind::Transaction, id).await?;
         let mut call = link.call(Kind::Transaction, id).await.map_err(|_| NotPassed::Here)?;
@@ -221,7 +225,8 @@ impl Relay {
         answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotPassed::Here)
     }
 
-    /// The highest `transaction.version` that producers are told of. At level 1 they say everything that any source needs.
+    /// Returns the highest `transaction.version` to advertise. At level 1, producers send every request that
+    /// any source needs.
     pub fn transaction_version_limit(image: &ClusterImage) -> i16 {
         let passes = |plan: &MirrorPlan| plan.phase != Phase::Here && !plan.transactional_ids.0.is_empty();
         if image.mirrors.values().any(passes) { 1 } else { i16::MAX }
@@ -240,13 +245,14 @@ impl PartitionRelay for Relay {
     }
 }
 
-/// Asks whether a producer is fenced, where the source cannot describe it: an abort changes nothing while no transaction is open.
+/// Builds an EndTxn abort request. It also tests whether a producer is fenced on a source that cannot
+/// describe transactions, because an abort changes nothing while no transaction is open.
 pub fn probe(id: &str, producer: Producer) -> EndTxnRequest {
     let request = EndTxnRequest::default().with_transactional_id(text(id).into());
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
 }
 
-/// A producer that has begun no transaction.
+/// Builds the request to adopt a producer that has not begun a transaction.
 pub fn adoption(id: &str, producer: Producer) -> Adopt {
     Adopt {
         id: id.to_owned(),
@@ -272,7 +278,7 @@ async fn add_partitions(
     let topics = call.ask(&request, version.min(CLIENT_ADD)).await?.results_by_topic_v3_and_below;
     let codes =
         topics.iter().flat_map(|topic| &topic.results_by_partition).map(|one| one.partition_error_code);
-    // It takes all or none, and only one code says why.
+    // The source adds all partitions or none, and only one error code gives the cause.
     let code = codes
         .filter(|code| *code != 0)
         .min_by_key(|code| *code == ResponseError::OperationNotAttempted.code());
@@ -306,7 +312,7 @@ impl Link {
         }
         let here = self.look_at_rest(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
-        // A transaction of this cluster's own topics, a repeated request, or a fenced producer.
+        // Handled locally: a transaction on local topics only, a retried request, or a fenced producer.
         let is_answered_here = |here: Transaction| {
             let is_same = here.producer == asked.producer;
             here.producer.epoch > asked.producer.epoch
@@ -345,7 +351,7 @@ impl Link {
         Ok(next)
     }
 
-    /// Whether the source has to know of these partitions of a transaction.
+    /// Returns whether a transaction with these partitions involves the source.
     pub fn concerns_source(&self, image: &ClusterImage, partitions: &Topics) -> bool {
         partitions.keys().any(|name| **name == *OFFSETS_TOPIC || self.topic(image, name).is_some())
     }
@@ -373,7 +379,7 @@ impl Link {
         self.relay.coordinators.transactions.with(id, |here, _, _| here.describe(id).cloned()).await
     }
 
-    /// A transactional id here, once its last change is through.
+    /// Returns the local state of a transactional id, after its pending change has completed.
     pub async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
             id,
@@ -386,7 +392,8 @@ impl Link {
         self.look_up(id).await
     }
 
-    /// Gives a transactional id here the source's producer. The transaction of the last one may take a while to end.
+    /// Assigns the source's producer to a local transactional id. Retries while the previous producer's
+    /// transaction is ending.
     pub async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
         let deadline = Instant::now() + MAX_HOLD / 2;
         loop {
@@ -406,7 +413,8 @@ impl Link {
 
     pub fn tell_not_passed(&self, id: &str) {
         let message = format!(
-            "transactional id {id} is refused for mirrored topics while the source serves: add it to spec.transactionalIds"
+            "transactional id {id} cannot write to mirrored topics before cutover, because it is not mirrored: add it to \
+             spec.transactionalIds"
         );
         self.tell("TransactionNotPassedOn", message);
     }

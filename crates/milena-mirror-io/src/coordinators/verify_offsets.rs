@@ -14,7 +14,7 @@ impl Link {
     /// Removes the changes that must not be applied. Offsets move back or are deleted only after a comparison of the logs.
     ///
     /// # Errors
-    /// Some changes were removed because that comparison failed.
+    /// Fails if some changes were removed because that comparison failed.
     pub async fn verify_offsets(
         &self,
         changed: &mut [(&Group, Vec<OffsetChange>)],

@@ -1,4 +1,5 @@
-//! Where the source's logs end: in a cut, so that nothing is left there, and after it, for a client may still write there.
+//! Reads the source's log end offsets. During a cutover, they ensure that no record is left behind. After it,
+//! they reveal clients that still write to the source.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -32,19 +33,20 @@ use super::{
 };
 use crate::Mirrors;
 
-/// What ListOffsets takes in place of a time.
+/// The special ListOffsets timestamps.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
-/// The first version of it with leader epochs, and the newest one that is used.
+/// The first version of ListOffsets with leader epochs, and the newest version used.
 const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 6);
-/// Between two looks during a cut.
+/// Polling interval during a cutover.
 const CUT_INTERVAL: Duration = Duration::from_millis(5);
-/// After the cut the source is looked at less and less often, within these bounds.
+/// Initial and maximum interval between checks of the source after cutover. The interval grows with each
+/// check.
 const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
-/// Limits of a look at what has come there: for a partition, and in all.
+/// Fetch size limits of such a check in bytes: per partition, and in total.
 const WATCH_BYTES: (i32, i32) = (16 << 10, 1 << 20);
 
-/// Asks what each phase needs, for as long as the mirror lives.
+/// Reads the end offsets that each phase needs, until the task is dropped.
 pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
     let (mut plans, mut watch) = (mirror.plan_changes(), Watch::default());
     loop {
@@ -56,7 +58,7 @@ pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
         let work = async {
             match plan.phase {
                 Phase::Holding => ask_for_cut(&mirror, plan.round).await,
-                // The way back writes there, and notices others that do.
+                // With `keepSourceInStep`, write-back writes to the source and detects other writers itself.
                 Phase::Here if !plan.keep_source_in_step => watch.run(&mirror).await,
                 _ => std::future::pending().await,
             }
@@ -69,7 +71,7 @@ pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
 }
 
 async fn ask_for_cut(mirror: &Mirror, round: i64) {
-    // The plan says Holding, so nothing more is passed on.
+    // In `Holding` nothing more is proxied, so the count can only fall.
     while mirror.records.unanswered.load(Ordering::SeqCst) > 0 {
         sleep(CUT_INTERVAL).await;
     }
@@ -90,7 +92,8 @@ async fn ask_for_cut(mirror: &Mirror, round: i64) {
     }
 }
 
-/// What fails is asked again; the fetches say what is wrong.
+/// Reads the final end offsets from one source broker. Failures are retried, and the fetchers report their
+/// cause.
 async fn ask_leader_for_cut(link: &Link, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
     let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
     let Ok(connection) = link.cluster.broker(link.broker).await else { return };
@@ -103,10 +106,10 @@ async fn ask_leader_for_cut(link: &Link, slots: &[(Arc<Slot>, u64, i32)], round:
     }
 }
 
-/// Waits until a mirrored partition has committed all that the source has now.
+/// Waits until a mirrored partition has committed all records that the source has now.
 ///
 /// # Errors
-/// It has not by `deadline`; clients ask again after this one.
+/// Returns a retriable error if that has not happened by `deadline`.
 pub async fn wait_for_source_end(
     mirrors: &Mirrors,
     replica: &Partition,
@@ -127,12 +130,12 @@ pub async fn wait_for_source_end(
             sleep(CUT_INTERVAL * 4).await;
         }
     };
-    let message = "the partition lacks records of the mirror's source";
+    let message = "the partition has not caught up with the mirror's source";
     let behind = |_| PartitionError::new(replica.index, ResponseError::LeaderNotAvailable, message);
     timeout_at(deadline, reached).await.map_err(behind)
 }
 
-/// None where the partition does not follow, or the source does not tell.
+/// Returns the source's end offset, or `None` if the partition is not following or the request fails.
 async fn ask_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
     let slot = mirror.records.slots.read().get(&replica.key()).cloned()?;
     let route = slot.status.lock().sure_route().cloned()?;
@@ -146,7 +149,7 @@ fn key_of(replica: &Partition) -> Key {
     (replica.topic.clone(), replica.index)
 }
 
-/// Where partitions, which the source leads in these epochs, begin or end.
+/// Returns the source's start or end offsets. Each partition comes with its leader epoch at the source.
 pub(super) async fn list_offsets(
     connection: &Connection,
     partitions: &[(Key, i32)],
@@ -175,11 +178,11 @@ pub(super) async fn list_offsets(
     Ok(found)
 }
 
-/// What was seen at the source after the cut.
+/// Watches the source for writes after cutover.
 #[derive(Default)]
 struct Watch {
     seen: HashMap<PartitionKey, Sighting>,
-    /// The source has got records from here since the cut.
+    /// Whether records were written back to the source since the cutover.
     was_in_step: bool,
 }
 
@@ -194,7 +197,7 @@ impl Watch {
                 .filter(|replica| replica.is_leader() && !replica.is_mirrored())
                 .map(Arc::as_ref)
                 .collect();
-            // A source that is gone is no trouble any more.
+            // Errors are ignored, because the source may be shut down after cutover.
             if !led.is_empty()
                 && let Ok(found) = SourceTopics::ask(mirror, led.iter().copied()).await
             {
@@ -218,7 +221,7 @@ impl Watch {
         }
     }
 
-    /// Fetches what has come at one broker of the source, and compares it with the logs here.
+    /// Fetches new records from one source broker, and compares them with the local logs.
     async fn look(&mut self, connection: &Connection, replicas: &[&Partition]) -> milena_admin::Result<()> {
         let asked: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
         let ends = list_offsets(connection, &asked, LATEST).await?;

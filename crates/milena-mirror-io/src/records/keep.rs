@@ -1,4 +1,5 @@
-//! Keeps a slot for each mirrored partition that this broker leads, holds writes on the way back, and reports.
+//! Maintains a slot for each mirrored partition that this broker leads, holds writes during failback, and
+//! reports the partitions' status.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,26 +23,27 @@ use super::{
     steady_ms,
 };
 
-/// Its name among the parts of a mirror.
+/// Name of this task in the mirror's report.
 pub(super) const PART: &str = "records";
 
-/// Between two reports, and while clients wait for a cut or the way back.
+/// Interval between reports: normally, and while clients wait for a cutover or failback.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
-/// Changes of the view that come within that time are acted on together.
+/// Delay after a view change, so that a burst of changes is handled at once.
 const GATHER: Duration = Duration::from_millis(2);
-// Times in milliseconds.
-/// On the way back, transactions that are under way have so long to reach further partitions.
+/// Time in milliseconds during which open transactions may still add partitions after a failback round
+/// starts.
 const LAST_PARTITIONS_MS: i64 = 500;
-/// What an election at the source brings is told once it has lasted so long.
+/// Time in milliseconds before a fault that an election at the source can cause is reported.
 const GRACE_MS: i64 = 3_000;
-/// A fetch that has no answer by then is told of.
+/// Time in milliseconds before a fetch without a response is reported.
 const SILENT_MS: i64 = 5_000;
-/// So is a partition that gets nothing for so long, though answers have room.
+/// Time in milliseconds before a lagging partition is reported that gets no records although responses are
+/// not full.
 const WITHHELD_MS: i64 = 30_000;
-/// Records that were missed are told of for so long.
+/// Time in milliseconds for which missed records are reported.
 const MISSED_MS: i64 = 3_600_000;
 
-/// This broker's replicas of the mirror's topics, before the cut and after it.
+/// Returns this broker's replicas of the mirror's topics, before or after cutover.
 pub(super) fn replicas_of<'a>(
     mirror: &'a Mirror,
     view: &'a View,
@@ -53,7 +55,7 @@ fn is_of_mirror(mirror: &Mirror, view: &View, replica: &Partition) -> bool {
     view.image.topic_by_id(replica.topic_id).is_some_and(|topic| topic.mirror.as_ref() == Some(&mirror.name))
 }
 
-/// Works for as long as the mirror lives.
+/// Maintains the slots until the task is dropped.
 pub(super) async fn keep_slots(mirror: Arc<Mirror>) {
     let (mut plans, mut views) = (mirror.plan_changes(), mirror.node.view_changes());
     let mut keeper = Keeper {
@@ -85,9 +87,9 @@ struct Keeper {
     mirror: Arc<Mirror>,
     returning_since: Option<i64>,
     held: Vec<Arc<Partition>>,
-    /// Topics in the metrics.
+    /// Topics that currently have metrics.
     shown: BTreeSet<Arc<str>>,
-    /// Reasons of troubles that are in the log.
+    /// Reasons of the current troubles, which have already been logged.
     told: BTreeSet<String>,
 }
 
@@ -128,7 +130,8 @@ impl Keeper {
         }
     }
 
-    /// Each broker that leads something takes an equal share. The last records of a cut are not kept waiting.
+    /// Splits the rate limit equally among the brokers that lead mirrored partitions. It is lifted for the
+    /// last records of a cutover.
     fn share_rate(&self, plan: &MirrorPlan, view: &View) {
         let share = plan.bytes_per_second.filter(|_| plan.phase != Phase::Holding).map(|rate| {
             let states = view.image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
@@ -139,8 +142,8 @@ impl Keeper {
         self.mirror.records.throttle.set_rate(share.unwrap_or(UNLIMITED));
     }
 
-    /// Followers hold, too, for they may lead next. A hold outlasts the phase, as the plan may say Following before the
-    /// partition's state does.
+    /// Holds writes during a failback. Followers hold them too, because they may lead next. A hold outlasts
+    /// the phase, because the plan may say `Following` before the partition's state does.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
         // A topic that leaves the mirror during a round never follows, so nothing else would end its hold.
         self.held.retain(|replica| {
@@ -171,7 +174,7 @@ impl Keeper {
         let (mut report, mut faults) = (PartReport::default(), Faults::default());
         let mut topics = BTreeMap::<Arc<str>, (Lag, i64)>::new();
         let mut slots = records.slots();
-        // The same partition is named first each time.
+        // Sort, so that each report names the same partition first.
         slots.sort_by(|a, b| (&a.replica.topic, a.replica.index).cmp(&(&b.replica.topic, b.replica.index)));
         let mut has_silent_link = false;
         for slot in &slots {
@@ -207,7 +210,8 @@ impl Keeper {
             report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
             let source_start = status.sure_route().map(|_| status.source_start);
             drop(status);
-            // Followers may have lacked it when the source told.
+            // Apply the source's log start offset again, because followers may not have reached it when it
+            // was reported.
             source_start.into_iter().for_each(|start| replica.follow_log_start(start));
         }
         if has_silent_link {
@@ -238,17 +242,17 @@ impl Keeper {
     }
 }
 
-/// What people have to know of a partition.
+/// Returns the fault to report for a partition, if any.
 fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     let (end, link) =
         (slot.replica.reader().log_end_offset(), status.route.as_ref().map(|route| &route.link));
     let silent = link.filter(|link| link.waits_for(now) > SILENT_MS).map(|link| {
-        Fault::Unreachable(format!("broker {} of the source gives no answer, or is very slow", link.broker))
+        Fault::Unreachable(format!("source broker {} does not respond, or is very slow", link.broker))
     });
     if let Some(since) = status.unsure_since {
         let lasts = now - since > GRACE_MS;
         let shorter = status.lag.source_end().filter(|there| lasts && link.is_some() && *there < end);
-        // An election here refuses an append, too.
+        // A local leader election also makes an append fail, so storage faults get the grace period too.
         let is_news = |fault: &&Fault| lasts || !(fault.may_pass() || matches!(fault, Fault::Storage(_)));
         return (status.loss.clone())
             .or(shorter.map(|there| Fault::Shorter { there, here: end }))
@@ -263,7 +267,8 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
 }
 
-/// Notes a transaction that is open here and has ended at the source, although the log has all that the source has.
+/// Records a transaction that has ended at the source but is still open locally, although the log is caught
+/// up.
 fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
     let (reader, committed) = (replica.reader(), replica.high_watermark());
     let first = reader.last_stable_offset(committed);

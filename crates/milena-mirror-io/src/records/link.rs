@@ -1,5 +1,5 @@
-//! Fetches from one broker of the source, for all partitions that it leads. The next fetch is under way while the answer to
-//! the last one is appended.
+//! Fetches all mirrored partitions that one source broker leads. The next fetch is in flight while the
+//! previous response is appended.
 
 use std::{
     sync::{
@@ -37,31 +37,32 @@ use super::{
     steady_ms,
 };
 
-/// How long the source waits for records, in milliseconds.
+/// Maximum time that the source waits for records, in milliseconds.
 const MAX_WAIT_MS: i32 = 500;
-/// The limit of an answer begins at the first, and grows to the second while answers come quickly.
+/// Initial and maximum response size limit, in bytes. The limit grows while responses arrive quickly.
 const ANSWER_BYTES: (usize, usize) = (128 << 10, 4 << 20);
-/// So many links have the memory for one answer each; more of them share that.
+/// Number of links that can each use the maximum response size. More links share the same total.
 const FULL_LINKS: usize = 4;
-/// An answer that takes longer, in milliseconds, halves the limit.
+/// Response time in milliseconds above which the size limit is halved.
 const SLOW_ANSWER_MS: i64 = 2_000;
-/// Within so many milliseconds between two answers no topic is deleted, made anew and filled beyond the old one's end.
+/// Longest gap between responses, in milliseconds, in which a topic is assumed not to be deleted, re-created
+/// and refilled beyond its old end.
 const NO_BREAK_MS: i64 = 2_000;
-/// After an answer that came at once and brought nothing.
+/// Delay after an immediate response without new records.
 const IDLE_BACKOFF: Duration = Duration::from_millis(10);
-/// In place of a time.
+/// Sentinel for an unset time.
 const NEVER: i64 = -1;
 
-/// The way to one broker of the source.
+/// The handle of the task that fetches from one source broker.
 pub(super) struct Link {
     pub cluster: Cluster,
     pub broker: i32,
     added: mpsc::UnboundedSender<(Arc<Slot>, u64, Place)>,
-    /// Some of its partitions are no longer its own.
+    /// Whether some of its partitions have been closed or rerouted.
     has_stale: AtomicBool,
     heard_at: AtomicI64,
     asked_at: AtomicI64,
-    /// When an answer had room for more.
+    /// The last time at which a response was well below its size limit.
     roomy_at: AtomicI64,
 }
 
@@ -84,13 +85,13 @@ impl Link {
         link
     }
 
-    /// Has a partition fetched for as long as that ticket is its newest.
+    /// Fetches a partition for as long as `ticket` is the slot's current ticket.
     pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: Place) {
-        // The task lives as long as anything is routed.
+        // The task outlives every route to this link.
         let _ = self.added.send((slot, ticket, place));
     }
 
-    /// Has it look for partitions whose ticket is void.
+    /// Asks the task to drop partitions whose ticket is outdated.
     pub fn sweep(&self) {
         self.has_stale.store(true, Ordering::Release);
     }
@@ -99,12 +100,12 @@ impl Link {
         self.heard_at.load(Ordering::Relaxed)
     }
 
-    /// For how many milliseconds it has been waiting for the source.
+    /// Returns how long the current request has waited for the source, in milliseconds.
     pub fn waits_for(&self, now: i64) -> i64 {
         Some(self.asked_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
 
-    /// When an answer had room for more.
+    /// Returns the last time at which a response was well below its size limit.
     pub fn roomy_at(&self) -> i64 {
         self.roomy_at.load(Ordering::Relaxed)
     }
@@ -116,12 +117,12 @@ struct Fetcher {
     inbox: mpsc::UnboundedReceiver<(Arc<Slot>, u64, Place)>,
     session: Session,
     max_bytes: usize,
-    /// Memory for batches on their way to a log.
+    /// Reusable buffer for rewritten batches.
     rewritten: Vec<u8>,
     fetched_bytes: Counter,
 }
 
-/// Batches that are to be appended.
+/// Fetched batches that have yet to be appended.
 struct Due {
     key: Key,
     slot: Arc<Slot>,
@@ -136,7 +137,7 @@ impl Fetcher {
             let ended = self.fetch().await;
             self.link.asked_at.store(NEVER, Ordering::Relaxed);
             if let Err(error) = ended {
-                // What waits was routed by what the source said before it broke off.
+                // Queued partitions were routed with metadata from before the failure, so they fail too.
                 self.take_news();
                 let fault = fault_of(&error);
                 self.session.entries().for_each(|(_, entry)| entry.slot.fail(entry.ticket, fault.clone()));
@@ -178,7 +179,7 @@ impl Fetcher {
         }
     }
 
-    /// Fetches over one connection, until that breaks or no partition is left.
+    /// Fetches over one connection, until it fails or no partition is left.
     async fn fetch(&mut self) -> milena_admin::Result<()> {
         self.link.asked_at.store(steady_ms(), Ordering::Relaxed);
         let connection = self.link.cluster.apart(self.link.broker).await?;
@@ -200,7 +201,7 @@ impl Fetcher {
             }
             let version = connection.version::<FetchRequest>(self.session.newest_version())?;
             let sent = self.send(&connection, version).await;
-            // The connection's task writes the request before this one is busy with the disk.
+            // Let the connection's task send the request before this task blocks on the disk.
             yield_now().await;
             self.store(&mut due);
             let asked_at = steady_ms();
@@ -221,7 +222,7 @@ impl Fetcher {
         }
     }
 
-    /// Sends the next fetch; answers its limit, too.
+    /// Sends the next fetch request. Also returns its size limit.
     async fn send(
         &mut self,
         connection: &Connection,
@@ -255,7 +256,7 @@ impl Fetcher {
         }
     }
 
-    /// Decides on each partition of an answer; says whether any has moved.
+    /// Handles each partition of a fetch response. Returns whether any fetch offset changed.
     async fn take_answer(
         &mut self,
         connection: &Connection,
@@ -313,9 +314,9 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
-        // Other partitions of the transaction may be ready without its marker, and this cluster could then decide otherwise
-        // (rule 15). The plan is read under the status lock: a marker that passes counts in the source's end before the
-        // partition can be reported ready.
+        // Other partitions of the transaction may be ready without its marker, and this cluster could then
+        // choose a different outcome (rule 15). The plan is read under the status lock, so a marker that
+        // passes this check counts in the source's end offset before the partition can be reported ready.
         if let Some((records, _)) = &taken
             && let plan = self.mirror.plan()
             && plan.phase == Phase::Holding
@@ -356,7 +357,7 @@ impl Fetcher {
         has_moved
     }
 
-    /// Asks where logs begin and end that lack the offset that was fetched.
+    /// Handles `OFFSET_OUT_OF_RANGE` by reading the source's offset range for each affected partition.
     async fn find_range(
         &mut self,
         connection: &Connection,
@@ -409,7 +410,7 @@ fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
     })
 }
 
-/// Goes on within the source's `start..end`, if that is right.
+/// Moves the cursor into the source's range `start..end`, or fails if that would be unsafe.
 fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
     let (replica, log) = (&entry.slot.replica, LogOf(&entry.slot.replica));
     let own_end = log.end();
@@ -418,7 +419,7 @@ fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
         Step::SkipTo(start) => {
             let skipped = replica.skip_mirrored(start, own_end, replica.state().leader_epoch);
             skipped.map_err(|error| Fault::Storage(error.to_string()))?;
-            // A log that has never had anything has missed nothing.
+            // A log that never had a record has missed nothing.
             if own_end > 0 {
                 entry.slot.note_missed(own_end, start);
             }

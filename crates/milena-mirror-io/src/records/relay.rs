@@ -1,6 +1,8 @@
-//! A producer's batches on their way to the source. They are acknowledged once they have come back and are committed here.
+//! Proxies producers' batches to the source. A batch is acknowledged once it has been fetched back and
+//! committed locally.
 //!
-//! Each client has connections of its own: Kafka works on one request of a connection at a time, and keeps their order.
+//! Each client gets its own connections, because Kafka handles a connection's requests one at a time and in
+//! order.
 
 use std::{
     borrow::Cow,
@@ -37,53 +39,54 @@ use super::{
 };
 use crate::Mirrors;
 
-/// Versions of Produce towards the source: the first whose errors have messages, and the last that adds no partition to a
-/// transaction, which is left to the coordinator.
+/// The range of Produce versions for the source: from the first with error messages to the last that does not
+/// implicitly add partitions to a transaction. Adding them is left to the coordinator.
 const PRODUCE_VERSIONS: (i16, i16) = (8, 11);
-/// The first with zstd.
+/// The first version of Produce that supports zstd.
 const WITH_ZSTD: i16 = 7;
-/// Nothing is passed on for a partition that is further behind: it would not come back in time, and be sent again.
+/// Maximum lag in seconds at which batches are proxied. With more lag, a batch would not be fetched back in
+/// time, and the client would resend it.
 const NEAR_SECONDS: i64 = 10;
-/// How often a batch that has not come back is asked whether it still may.
+/// Interval between checks whether a proxied batch can still be fetched back.
 const STILL_COMING: Duration = Duration::from_millis(100);
 
-/// What a producer has sent for one partition.
+/// A producer's batch for one partition.
 #[derive(Clone)]
 pub struct Outgoing {
-    /// Its place in the request.
+    /// The batch's position in the request.
     pub place: usize,
     /// The partition.
     pub replica: Arc<Partition>,
-    /// One batch that was checked.
+    /// One validated batch.
     pub records: Bytes,
-    /// Its header.
+    /// The batch header.
     pub header: BatchHeader,
 }
 
-/// What a request says for all its batches.
+/// The parameters of a Produce request, which apply to all its batches.
 pub struct Terms<'a> {
-    /// Empty for none.
+    /// The transactional id, or an empty string.
     pub transactional_id: &'a str,
     /// The client's version of Produce.
     pub version: i16,
-    /// When the client gives up.
+    /// The time at which the client's request times out.
     pub deadline: Instant,
 }
 
-/// Whether a batch goes to the source now.
+/// Whether a batch can be proxied now.
 #[derive(Clone)]
 pub enum Admission {
-    /// It does.
+    /// Send it on this route.
     Go(Passage),
-    /// It waits for a cut, however long that takes.
+    /// Hold it until the cutover round ends or the request times out.
     Hold,
-    /// It waits for a moment, for this reason.
+    /// Retry shortly. The text gives the reason.
     Wait(Cow<'static, str>),
-    /// It does not.
+    /// Reject it with this error.
     Refuse(PartitionError),
 }
 
-/// The way of a batch.
+/// The route of a batch to its leader at the source.
 #[derive(Clone)]
 pub struct Passage {
     mirror: Arc<Mirror>,
@@ -92,20 +95,21 @@ pub struct Passage {
 }
 
 impl Passage {
-    /// Whether both go in one request.
+    /// Returns whether both routes lead to the same source broker, so that their batches can share a request.
     pub fn goes_with(&self, other: &Passage) -> bool {
         Arc::ptr_eq(&self.link, &other.link)
     }
 }
 
-/// What becomes of the batches of one request to the source, by their places.
+/// The task that awaits a proxied request. It yields each batch's result, with the batch's position in the
+/// client's request.
 pub type Passed = JoinHandle<Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)>>;
 
-/// One client's way to the source.
+/// Proxies one client's Produce requests to the source.
 #[derive(Default)]
 pub struct Relay {
     connections: Vec<(Arc<Link>, Connection)>,
-    /// Each request that has not come back holds a copy.
+    /// A reference count. Each proxied request holds a clone until it completes.
     under_way: Arc<()>,
 }
 
@@ -114,7 +118,7 @@ impl Relay {
         Arc::strong_count(&self.under_way) == 1
     }
 
-    /// Decides on a batch for a partition that is mirrored.
+    /// Decides whether a batch for a mirrored partition can be proxied now.
     pub fn admit(&self, mirrors: &Mirrors, batch: &Outgoing, terms: &Terms<'_>) -> Admission {
         let Outgoing { replica, header, .. } = batch;
         let refuse =
@@ -122,7 +126,7 @@ impl Relay {
         let Some(name) = replica.state().mirror.clone() else { return Admission::Hold };
         let Some(mirror) = mirrors.get(&name) else {
             return Admission::Wait(
-                format!("the partition belongs to KafkaMirror {name}, which is not known").into(),
+                format!("the partition belongs to KafkaMirror {name}, which is not running on this broker").into(),
             );
         };
         let plan = mirror.plan();
@@ -131,41 +135,43 @@ impl Relay {
         }
         if header.is_transactional() && !plan.transactional_ids.matches(terms.transactional_id) {
             let message = format!(
-                "the topic is mirrored, and spec.transactionalIds of KafkaMirror {name} does not name '{}'",
+                "the topic is mirrored, and spec.transactionalIds of KafkaMirror {name} does not match '{}'",
                 terms.transactional_id
             );
             return refuse(ResponseError::InvalidTxnState, message);
         }
         if !replica.has_enough_in_sync() {
-            let message = "fewer replicas are in sync than min.insync.replicas asks for";
+            let message = "the partition has fewer in-sync replicas than min.insync.replicas";
             return refuse(ResponseError::NotEnoughReplicas, message.to_owned());
         }
         let Some(slot) = mirror.records.slots.read().get(&replica.key()).cloned() else {
-            return Admission::Wait("the partition does not follow its source yet".into());
+            return Admission::Wait("the partition is not being mirrored yet".into());
         };
         let link = match way_of(&slot) {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // The source would take it for the first of a producer that it has forgotten, and refuse the one before ever after.
+        // The source would accept this as the first batch of an expired producer, and then reject the
+        // preceding batch forever.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(
-                    "the producer's first records have not come back from the source".into(),
+                    "the producer's first records have not been mirrored from the source yet".into(),
                 );
             }
             if replica.sends_back(header) {
-                let message = "the producer is not known, and its first records have not come yet";
+                let message = "the producer is unknown, and its first records have not arrived yet";
                 return refuse(ResponseError::NotEnoughReplicas, message.to_owned());
             }
         }
         Admission::Go(Passage { mirror, slot, link })
     }
 
-    /// Sends batches that [`Passage::goes_with`] each other, behind all that this client has sent there before.
+    /// Sends batches to the source in one request, after all of this client's earlier requests to that
+    /// broker. All routes must have the same leader ([`ProxyRoute::has_same_leader`]).
     ///
     /// # Errors
-    /// Nothing was sent; what is to be done instead.
+    /// Nothing was sent. The error says how to handle the batches instead.
     pub async fn send(
         &mut self,
         batches: Vec<(Outgoing, Passage)>,
@@ -179,7 +185,7 @@ impl Relay {
         let has_zstd = batches.iter().any(|(batch, _)| batch.header.compression() == Ok(Compression::Zstd));
         if has_zstd && connection.version::<ProduceRequest>(newest).is_ok_and(|version| version < WITH_ZSTD) {
             let (code, message) =
-                (ResponseError::UnsupportedCompressionType, "the mirror's source does not know zstd");
+                (ResponseError::UnsupportedCompressionType, "the mirror's source does not support zstd");
             return Err(Admission::Refuse(PartitionError::new(first.replica.index, code, message)));
         }
         let unanswered = Unanswered::count(mirror).ok_or(Admission::Hold)?;
@@ -191,7 +197,7 @@ impl Relay {
         let pending = connection.send(&request, newest).await;
         let pending = pending.map_err(|error| Admission::Wait(error.to_string().into()))?;
         counter.inc_by(u64::try_from(bytes).unwrap_or(0));
-        // A task of its own: the cut waits for the source's answer, whatever the client does meanwhile.
+        // Spawn a task, because a cutover waits for the source's response even if the client disconnects.
         Ok(tokio::spawn(come_back(pending, unanswered, batches, terms.deadline, self.under_way.clone())))
     }
 
@@ -200,9 +206,9 @@ impl Relay {
             self.connections.retain(|(_, connection)| !connection.is_closed());
         }
         match self.connections.iter().find(|(known, _)| Arc::ptr_eq(known, link)) {
-            // A new one would overtake it.
+            // Requests on a new connection could overtake those in flight on the old one.
             Some((_, old)) if old.is_closed() => {
-                Err(Admission::Wait("the connection to the source has ended".into()))
+                Err(Admission::Wait("the connection to the mirror's source was closed".into()))
             }
             Some((_, connection)) => Ok(connection.clone()),
             None => {
@@ -219,7 +225,7 @@ fn passes_on(phase: Phase) -> bool {
     matches!(phase, Phase::Following | Phase::Draining)
 }
 
-/// The link of a partition that follows its source closely.
+/// Returns the link of a partition that follows the source with little lag.
 fn way_of(slot: &Slot) -> Result<Arc<Link>, Admission> {
     let status = slot.status.lock();
     if let Some(route) = status.sure_route() {
@@ -229,7 +235,7 @@ fn way_of(slot: &Slot) -> Result<Arc<Link>, Admission> {
         return Ok(route.link.clone());
     }
     Err(match status.loss.as_ref().or(status.fault.as_ref()) {
-        None => Admission::Wait("the partition does not follow its source yet".into()),
+        None => Admission::Wait("the partition is not being mirrored yet".into()),
         Some(fault) if fault.may_pass() => Admission::Wait(fault.words().1.into()),
         Some(fault) => Admission::Refuse(PartitionError::new(
             slot.replica.index,
@@ -239,7 +245,8 @@ fn way_of(slot: &Slot) -> Result<Arc<Link>, Admission> {
     })
 }
 
-/// Always with acks=all: the source's end, which the cut goes by, is then behind all that it has answered.
+/// Builds the request. It always uses `acks=all`, so that the source's end offset, which a cutover relies on,
+/// covers every acknowledged batch.
 fn request(batches: &[(Outgoing, Passage)], terms: &Terms<'_>) -> ProduceRequest {
     let mut topics = BTreeMap::<&str, Vec<_>>::new();
     for (batch, _) in batches {
@@ -258,11 +265,12 @@ fn request(batches: &[(Outgoing, Passage)], terms: &Terms<'_>) -> ProduceRequest
         .with_topic_data(topics.collect())
 }
 
-/// A request that the cut waits for.
+/// Counts a proxied request that a cutover must wait for.
 struct Unanswered(Arc<Mirror>);
 
 impl Unanswered {
-    /// None once nothing is passed on. Counted first: either the cut sees this, or this sees its phase.
+    /// Returns `None` if proxying has stopped. The count is incremented before the phase is read, so either
+    /// the cutover sees this request or this request sees the cutover.
     fn count(mirror: &Arc<Mirror>) -> Option<Unanswered> {
         mirror.records.unanswered.fetch_add(1, Ordering::SeqCst);
         Some(Unanswered(mirror.clone())).filter(|_| passes_on(mirror.plan().phase))
@@ -275,7 +283,8 @@ impl Drop for Unanswered {
     }
 }
 
-/// A batch that the fetcher is to know when it comes back.
+/// A proxied batch. Its fingerprint is registered, so that the fetcher does not mistake it for a direct
+/// write.
 struct Expected {
     batch: Outgoing,
     slot: Arc<Slot>,
@@ -292,7 +301,7 @@ impl Expected {
         PartitionError::new(self.batch.replica.index, code, message)
     }
 
-    /// Waits until the batch is committed here, where the source has put it.
+    /// Waits until the batch is committed locally at the offset that the source assigned.
     async fn committed(
         &self,
         told: &PartitionProduceResponse,
@@ -310,7 +319,7 @@ impl Expected {
         let lost = || {
             self.error(
                 ResponseError::RequestTimedOut,
-                "the records have not come back from the mirror's source",
+                "the records were sent to the mirror's source but have not been mirrored back",
             )
         };
         loop {
@@ -325,14 +334,15 @@ impl Expected {
                 return Err(lost());
             }
         }
-        // These offsets may hold other records: the source has lost ours, or the cut came without it.
+        // These offsets may hold other records if the source lost the batch, or after a cutover without the
+        // source.
         let sent = Batch { header: *header, bytes: records };
         let is_here =
             told.base_offset >= 0 && is_stored(&sent, told.base_offset, &LogOf(replica)) == Ok(true);
         if is_here { Ok(produced) } else { Err(lost()) }
     }
 
-    /// The source's error as the client is to hear it.
+    /// Converts the source's error into the error for the client.
     fn refusal(
         &self,
         mirror: &Mirror,
@@ -347,11 +357,11 @@ impl Expected {
             code,
             NotLeaderOrFollower | LeaderNotAvailable | UnknownTopicOrPartition | KafkaStorageError
         ) {
-            // The client has the right leader, and only needs to come again.
+            // The client has the right local leader, and only needs to retry.
             mirror.records.doubt_leaders();
             code = ResponseError::NotEnoughReplicas;
         }
-        let message = format!("the source of KafkaMirror {} answers its login: {error}", mirror.name);
+        let message = format!("the source of KafkaMirror {} rejected the request of the mirror's principal: {error}", mirror.name);
         PartitionError { log_start_offset: told.log_start_offset, ..self.error(code, message) }
     }
 }
@@ -386,10 +396,10 @@ async fn come_back(
                 }
             }
             Ok(None) => {
-                Err(expected.error(ResponseError::RequestTimedOut, "the mirror's source says nothing of it"))
+                Err(expected.error(ResponseError::RequestTimedOut, "the mirror's source omitted the partition from its response"))
             }
             Err(error) => {
-                Err(expected.error(ResponseError::RequestTimedOut, format!("the mirror's source {error}")))
+                Err(expected.error(ResponseError::RequestTimedOut, format!("the request to the mirror's source failed: {error}")))
             }
         };
         outcomes.push((expected.batch.place, outcome.map(|produced| (replica.clone(), produced))));

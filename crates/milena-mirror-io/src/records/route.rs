@@ -1,4 +1,5 @@
-//! Which broker of the source leads each partition, and whether that is still the cluster and the topic that it was.
+//! Finds each partition's leader at the source, and checks that the source's cluster id and topic id are
+//! unchanged.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -26,14 +27,14 @@ use super::{
     steady_ms,
 };
 
-/// Where nothing fails, leaders are asked for after so many milliseconds.
+/// Interval between metadata refreshes while nothing fails, in milliseconds.
 const METADATA_MAX_AGE_MS: i64 = 60_000;
-/// A broker that does not tell within that time is left for another.
+/// Timeout of a Metadata request. After it, another source broker is tried.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two questions.
+/// Minimum delay between Metadata requests.
 const METADATA_BACKOFF: Duration = Duration::from_millis(25);
 
-/// Gives slots to links for as long as the mirror lives.
+/// Assigns slots to links until the task is dropped.
 pub(super) async fn route_slots(mirror: Arc<Mirror>) {
     let (records, mut plans) = (&mirror.records, mirror.plan_changes());
     let (mut links, mut client, mut asked_all_at) = (Links::default(), mirror.plan().client.clone(), 0);
@@ -74,7 +75,7 @@ pub(super) async fn route_slots(mirror: Arc<Mirror>) {
     }
 }
 
-/// One for each broker of the source that has led something; they end with this.
+/// One link for each source broker that has led a mirrored partition. Dropping this value stops their tasks.
 #[derive(Default)]
 struct Links {
     by_broker: HashMap<i32, Arc<Link>>,
@@ -97,7 +98,8 @@ impl Links {
                         let status = slot.status.lock();
                         (status.ticket, status.route.is_some())
                     };
-                    // A leader that answers is believed more than a broker that does not know of it.
+                    // Keep a working route after a transient fault, because the broker that was asked may
+                    // have stale metadata.
                     if !has_route || !fault.may_pass() {
                         slot.fail(ticket, fault);
                     }
@@ -127,7 +129,7 @@ fn assign(slot: &Arc<Slot>, link: &Arc<Link>, place: Place) {
     link.add(slot.clone(), status.ticket, place);
 }
 
-/// A partition at the source.
+/// A partition's leader and topic id at the source.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     pub leader: i32,
@@ -135,16 +137,16 @@ pub(super) struct Place {
     pub topic_id: Uuid,
 }
 
-/// What the source says of some topics.
+/// The source's metadata for some topics.
 pub(super) struct SourceTopics {
     pub cluster: Cluster,
     cluster_id: Option<String>,
-    /// With partitions by their numbers.
+    /// Topics by name, with their partitions sorted by index.
     topics: HashMap<String, MetadataResponseTopic>,
 }
 
 impl SourceTopics {
-    /// Asks for the topics of these replicas.
+    /// Fetches the metadata for the topics of these replicas.
     pub async fn ask(
         mirror: &Mirror,
         replicas: impl Iterator<Item = &Partition>,
@@ -152,12 +154,13 @@ impl SourceTopics {
         let names: Vec<&str> =
             replicas.map(|replica| &*replica.topic).collect::<BTreeSet<_>>().into_iter().collect();
         let cluster = mirror.source().await.map_err(|error| fault_of(&error))?;
-        // Outside of the limit: two silent addresses would use it up each time, before one that answers is tried.
+        // Connect outside the timeout. Two unresponsive addresses would use it up every time, before a
+        // working one is tried.
         cluster.entrance().await.map_err(|error| fault_of(&error))?;
         let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
             cluster.leave_entrance();
             return Err(Fault::Unreachable(format!(
-                "the source names no leaders within {METADATA_TIMEOUT:?}"
+                "the source did not respond to a Metadata request within {} s", METADATA_TIMEOUT.as_secs()
             )));
         };
         let MetadataResponse { cluster_id, topics, .. } = answer.map_err(|error| fault_of(&error))?;
@@ -172,7 +175,7 @@ impl SourceTopics {
         })
     }
 
-    /// Where a replica's partition is led.
+    /// Returns the source's leader for a replica's partition.
     pub fn place(&self, view: &View, replica: &Partition) -> Result<Place, Fault> {
         let origin = view.image.topic_by_id(replica.topic_id).and_then(|topic| topic.origin.as_ref());
         if let Some((origin, now)) = origin.zip(self.cluster_id.as_ref())

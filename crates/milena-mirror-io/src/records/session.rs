@@ -1,5 +1,6 @@
-//! The partitions that are fetched from one broker of the source, as a fetch session (KIP-227): a request names those that
-//! have moved, and an idle one costs nothing. A source without sessions is told all of them each time.
+//! The fetch session (KIP-227) with one source broker. A request lists only the partitions whose offset
+//! changed, so an idle partition costs nothing. If the source has no sessions, every request lists all
+//! partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -16,32 +17,33 @@ use uuid::Uuid;
 
 use super::{route::Place, slot::Slot, topic_name};
 
-/// Versions of Fetch: the first with sessions, the last with names, and the first with topic ids.
+/// Versions of Fetch: the first with sessions, the last with topic names, and the first with topic ids.
 const WITH_SESSIONS: i16 = 7;
 pub(super) const BY_NAME: i16 = 12;
 const BY_ID: i16 = 13;
 
-/// Topic and number.
+/// A topic name and a partition index.
 pub(super) type Key = (Arc<str>, i32);
 
-/// A partition that is fetched.
+/// A partition in the session.
 pub(super) struct Entry {
     pub slot: Arc<Slot>,
     pub ticket: u64,
     pub place: Place,
     pub cursor: Cursor,
-    /// The last request that brought records. Those that have waited longest are named first, for answers are limited.
+    /// The number of the last request that returned records. The partitions that have waited longest are
+    /// listed first, because responses have a size limit.
     served: u64,
 }
 
-/// What is fetched, and what the source knows of it.
+/// The partitions to fetch, and the changes that the source's session has yet to receive.
 #[derive(Default)]
 pub(super) struct Session {
     entries: BTreeMap<Key, Entry>,
     names: HashMap<Uuid, Arc<str>>,
     has_topic_without_id: bool,
     id: i32,
-    /// 0: the next request names all, and begins a session.
+    /// The session epoch. If it is 0, the next request is a full fetch that starts a new session.
     epoch: i32,
     moved: BTreeSet<Key>,
     forgotten: BTreeMap<Key, Uuid>,
@@ -53,11 +55,12 @@ impl Session {
         self.entries.is_empty()
     }
 
-    /// Fetches a partition from now on.
+    /// Adds a partition to the session.
     pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: Place, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
-        // Of a partition that it knows the source says nothing while nothing changes, and a check needs an answer.
+        // The source omits unchanged partitions that are already in the session, but the cursor's check needs
+        // a response.
         if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
             self.epoch = 0;
         }
@@ -67,7 +70,7 @@ impl Session {
         self.entries.insert(key, Entry { slot, ticket, place, cursor, served: 0 });
     }
 
-    /// Fetches it no more.
+    /// Removes a partition from the session.
     pub fn remove(&mut self, key: &Key) -> Option<Entry> {
         let entry = self.entries.remove(key)?;
         self.forgotten.insert(key.clone(), entry.place.topic_id);
@@ -78,7 +81,7 @@ impl Session {
         self.entries.iter_mut()
     }
 
-    /// The key that a topic of an answer has, with the number 0.
+    /// Returns the key for a topic in a response, with partition index 0.
     pub fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
         let name = if topic.topic_id.is_nil() {
             topic.topic.as_str().into()
@@ -92,7 +95,7 @@ impl Session {
         self.entries.get_mut(key)
     }
 
-    /// The partition has another offset to fetch.
+    /// Records that a partition's fetch offset changed.
     pub fn note_moved(&mut self, key: &Key) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.served = self.requests;
@@ -100,12 +103,12 @@ impl Session {
         }
     }
 
-    /// The newest version to ask in.
+    /// Returns the newest Fetch version that the session can use.
     pub fn newest_version(&self) -> i16 {
         if self.has_topic_without_id { BY_NAME } else { BY_ID }
     }
 
-    /// The next request, without its limits.
+    /// Builds the next request. The caller sets its overall size and time limits.
     pub fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
         self.requests += 1;
         let (moved, forgotten) = (std::mem::take(&mut self.moved), std::mem::take(&mut self.forgotten));
@@ -136,13 +139,14 @@ impl Session {
         request
     }
 
-    /// Takes note of what an answer says of the session.
+    /// Updates the session id and epoch from a response.
     pub fn on_answer(&mut self, answer: &FetchResponse) {
         self.id = if answer.error_code == 0 { answer.session_id } else { 0 };
         self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
     }
 
-    /// Whether a topic that is made anew could be taken for the old one.
+    /// Returns whether this version identifies topics by name, so that a re-created topic could be mistaken
+    /// for the old one.
     pub fn goes_by_names(version: i16) -> bool {
         version < BY_ID
     }

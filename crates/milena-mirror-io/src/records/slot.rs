@@ -1,4 +1,4 @@
-//! One mirrored partition, for as long as this broker leads it without a break.
+//! The state of a mirrored partition during one uninterrupted leadership of this broker.
 
 use std::sync::Arc;
 
@@ -11,60 +11,63 @@ use uuid::Uuid;
 
 use super::{link::Link, steady_ms};
 
-/// A partition that the source has lost records of, or cannot give, is looked at again after so many milliseconds.
+/// Retry delay in milliseconds for a partition whose records the source has lost or returns corrupt.
 const STOPPED_RETRY_MS: i64 = 30_000;
-/// Others after a quarter of the time that their trouble has lasted, within these bounds.
+/// Bounds in milliseconds of the retry delay for other faults. The delay is a quarter of the time that the
+/// fault has lasted.
 const RETRY_MS: (i64, i64) = (50, 2_000);
 
-/// The partition, and what is known of it.
+/// A mirrored partition that this broker leads, and its mirroring status.
 pub(crate) struct Slot {
     pub replica: Arc<Partition>,
-    /// The leader epoch in which it was made.
+    /// The leader epoch in which the slot was created.
     leader_epoch: i32,
     pub(super) status: Mutex<Status>,
 }
 
-/// Where a partition is at the source.
+/// The link and identity of a partition at the source.
 #[derive(Clone)]
 pub(super) struct Route {
     pub link: Arc<Link>,
-    /// The source's; -1 where it does not say.
+    /// The source's leader epoch, or -1 if it does not report one.
     pub leader_epoch: i32,
-    /// Nil where it has none.
+    /// The source's topic id, or nil if it has none.
     pub topic_id: Uuid,
 }
 
-/// What the tasks note of a partition.
+/// The mirroring status of a partition, shared by the tasks.
 pub(super) struct Status {
     pub route: Option<Route>,
-    /// Rises when the route is taken away: a link fetches only with the newest.
+    /// A counter that increases when the route is removed. A link fetches the partition only with the current
+    /// value.
     pub ticket: u64,
-    /// Without a route: when to look for one.
+    /// The time at which to look for a new route, if there is none.
     pub retry_at: i64,
     pub is_closed: bool,
-    /// Since when the log is not known to be the beginning of the source's; none while it is.
+    /// The time since which the log is not verified as a prefix of the source's, or `None` while it is.
     pub unsure_since: Option<i64>,
-    /// Why not.
+    /// The last fault that interrupted fetching.
     pub fault: Option<Fault>,
-    /// That the source has lost records, which no other fault hides.
+    /// The fault that says that the source lost records. It is kept separately, so that other faults cannot
+    /// hide it.
     pub loss: Option<Fault>,
-    /// What the source deleted too early, and when that was noticed.
+    /// The records that the source deleted before they were fetched, and the time of detection.
     pub missed: Option<(Fault, i64)>,
     /// Whether the source may have removed tombstones before they were fetched.
     pub has_missed_tombstones: bool,
     /// Estimated time at which the log was last complete before this broker became its leader.
     pub resumed_from: Option<i64>,
     pub lag: LagClock,
-    /// The source's log start offset and last stable offset; -1 where it does not say.
+    /// The source's log start offset and last stable offset, or -1 if it does not report them.
     pub source_start: i64,
     pub source_stable: i64,
-    /// The first offset of a transaction whose marker seems to be gone, and since when.
+    /// The first offset of a transaction whose marker seems to be missing, and the time of detection.
     pub undecided: Option<(i64, i64)>,
-    /// Batches that were passed on and have not come back.
+    /// Proxied batches that have not been fetched back yet.
     pub passed_on: Vec<Fingerprint>,
-    /// The end of the last batch that was none of them, and when it came.
+    /// The end offset of the last fetched batch that this broker did not proxy, and its arrival time.
     pub of_others: Option<(i64, i64)>,
-    /// A round of the cut, and the source's end once nothing was passed on in it any more.
+    /// A cutover round, and the source's end offset after proxying stopped in that round.
     pub asked_end: Option<(i64, i64)>,
     /// A cutover round, and the log end at which all open transactions were found safe to carry in that round.
     pub checked_end: Option<(i64, i64)>,
@@ -104,7 +107,7 @@ impl Slot {
         }
     }
 
-    /// Whether no other broker has led since it was made.
+    /// Returns whether no other broker has led the partition since the slot was created.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
     }
@@ -114,14 +117,14 @@ impl Slot {
         self.status.lock().checked_end = Some((round, end));
     }
 
-    /// Nothing is fetched for it any more.
+    /// Stops fetching the partition.
     pub fn close(&self) {
         let mut status = self.status.lock();
         status.is_closed = true;
         status.unroute();
     }
 
-    /// Takes the route of that ticket away until a later attempt.
+    /// Records a fault, removes the route and schedules a retry. Does nothing if `ticket` is outdated.
     pub fn fail(&self, ticket: u64, fault: Fault) {
         let mut status = self.status.lock();
         if status.ticket != ticket {
@@ -139,23 +142,23 @@ impl Slot {
         status.fault = Some(fault);
     }
 
-    /// The log is known to be the beginning of the source's.
+    /// Records that the log is verified as a prefix of the source's.
     pub(super) fn note_following(&self, status: &mut Status) {
         (status.unsure_since, status.fault) = (None, None);
         if status.loss.take().is_some() {
-            info!(partition = %self.replica.name(), "the source has the same records again, and is followed");
+            info!(partition = %self.replica.name(), "the source's log matches again; mirroring resumed");
         }
     }
 
-    /// The source has deleted these offsets before they were fetched.
+    /// Records that the source deleted these offsets before they were fetched.
     pub fn note_missed(&self, from: i64, to: i64) {
-        warn!(partition = %self.replica.name(), from, to, "the source has deleted records before they were fetched");
+        warn!(partition = %self.replica.name(), from, to, "the source deleted records before they were mirrored");
         self.status.lock().missed = Some((Fault::Missed { from, to }, steady_ms()));
     }
 }
 
 impl Status {
-    /// The link that has the partition lets go of it.
+    /// Removes the partition from its link.
     pub fn unroute(&mut self) {
         if let Some(heard) = self.heard() {
             self.lag.on_break(heard);
@@ -167,24 +170,24 @@ impl Status {
         self.note_unsure();
     }
 
-    /// The log has to be compared with the source's.
+    /// Records that the log must be compared with the source's again.
     pub fn note_unsure(&mut self) {
         self.unsure_since.get_or_insert_with(steady_ms);
         self.asked_end = None;
     }
 
-    /// The route of a partition that follows.
+    /// Returns the route, if the log is verified as a prefix of the source's.
     pub fn sure_route(&self) -> Option<&Route> {
         self.route.as_ref().filter(|_| self.unsure_since.is_none())
     }
 
-    /// When the source answered last, if the partition follows.
+    /// Returns the time of the source's last response, if the partition is following.
     pub fn heard(&self) -> Option<i64> {
         self.sure_route().map(|route| route.link.heard_at())
     }
 }
 
-/// A replica's log, as it is compared with the source's.
+/// Adapts a replica's log for comparison with the source's.
 pub(super) struct LogOf<'a>(pub &'a Partition);
 
 impl OwnLog for LogOf<'_> {

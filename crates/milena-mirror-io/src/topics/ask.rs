@@ -1,4 +1,4 @@
-//! What the source is asked about topics, and asked to do with them.
+//! Requests that describe and change topics at the source.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,29 +16,30 @@ use milena_admin::{Cluster, Error, Kafka, Result, Topics};
 use milena_control::ConfigChanges;
 use milena_mirror::topics::{Listing, settings::SourceSettings};
 
-/// A read-only setting of a topic, by which a Milena tells with which cluster it keeps the topic in step.
+/// A read-only topic config through which Milena reports the id of the cluster that it syncs the topic with.
 pub const PEER_SETTING: &str = "milena.mirror.source";
 /// The resource type of topics.
 const TOPIC: i8 = 2;
-/// How long the source may take to make or delete a topic; less than a connection waits for an answer.
+/// Time that the source may take to create or delete a topic. It is shorter than the connection's response
+/// timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// As the protocol has it.
+/// Converts a string to the protocol's string type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// As the protocol has it.
+/// Converts a string to the protocol's topic name type.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// What the source is given for a change.
+/// Returns the timeout for requests that change the source, in milliseconds.
 pub fn change_timeout_ms() -> i32 {
     i32::try_from(CHANGE_TIMEOUT.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// An answer's error code as an error.
+/// Converts a nonzero error code to an error about `what`.
 pub fn check(code: i16, message: Option<&str>, what: &str) -> Result<()> {
     Kafka::new(code, message).map_or(Ok(()), |error| Err(Error::Refused { what: what.to_owned(), error }))
 }
@@ -48,24 +49,24 @@ pub fn is_transient(error: &Error) -> bool {
     error.is_retriable() || matches!(error, Error::Unreachable { .. } | Error::Lost { .. })
 }
 
-/// The one answer to a request about one thing.
+/// Returns the single result of a request for one resource.
 pub fn only<T>(answers: impl IntoIterator<Item = T>) -> Result<T> {
-    answers.into_iter().next().ok_or_else(|| Error::Missing("answer of the source".to_owned()))
+    answers.into_iter().next().ok_or_else(|| Error::Missing("response from the source".to_owned()))
 }
 
-/// All topics that the mirror's login may see.
+/// Lists all topics that the mirror's principal may describe.
 pub async fn list_topics(source: &Cluster) -> Result<Listing> {
     Ok(Listing::of(&source.metadata(&Topics::All).await?))
 }
 
-/// Metadata of these topics alone.
+/// Builds a Metadata request for these topics.
 pub fn metadata_of<'a>(names: impl IntoIterator<Item = &'a str>, may_create: bool) -> MetadataRequest {
     let topics =
         names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(may_create)
 }
 
-/// The settings of each topic, or why they are not told; with `key` that one alone.
+/// Returns each topic's configs, or the error for that topic. If `key` is set, only that config is requested.
 pub async fn describe_settings(
     source: &Cluster,
     names: &[&str],
@@ -83,7 +84,7 @@ pub async fn describe_settings(
     let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
     let results = match source.ask_any(&request, i16::MAX).await {
         Ok(response) => response.results,
-        // Event Hubs, for one, has no such request.
+        // Some sources, such as Event Hubs, do not support DescribeConfigs.
         Err(error @ Error::Unsupported { .. }) => {
             return Ok(names.iter().map(|name| ((*name).to_owned(), Err(error.clone()))).collect());
         }
@@ -96,19 +97,20 @@ pub async fn describe_settings(
     Ok(described.collect())
 }
 
-/// The settings of one topic.
+/// Returns the configs of one topic.
 pub async fn settings_of(source: &Cluster, name: &str) -> Result<SourceSettings> {
     only(describe_settings(source, &[name], None).await?.into_values())?
 }
 
-/// Whether the source is a Milena that keeps a topic in step with this cluster: records would go round in a circle.
+/// Returns whether the source is a Milena cluster that syncs the topic with this cluster. Mirroring it would
+/// create a loop.
 pub async fn mirrors_us(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
     let told = describe_settings(source, &[name], Some(PEER_SETTING)).await?;
     let mut peers = told.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
     Ok(peers.any(|peer| peer.value.contains(our_id)))
 }
 
-/// Changes settings of a topic that has `now`.
+/// Changes a topic's configs. `now` holds its current configs.
 pub async fn alter_settings(
     source: &Cluster,
     name: &str,
@@ -133,7 +135,7 @@ pub async fn alter_settings(
         let answer = only(controller.ask(&request, i16::MAX).await?.responses)?;
         return check(answer.error_code, answer.error_message.as_deref(), name);
     }
-    // Before Kafka 2.3 what is not named goes back to its default.
+    // Before Kafka 2.3 there is only AlterConfigs, which resets every config that the request omits.
     let mut all: ConfigChanges =
         now.own().into_iter().map(|(name, value)| (name, Some(value.to_string()))).collect();
     all.extend(changes.clone());
@@ -152,7 +154,7 @@ pub async fn alter_settings(
     check(answer.error_code, answer.error_message.as_deref(), name)
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only: bool) -> Result<()> {
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
@@ -162,7 +164,7 @@ pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only
     check(answer.error_code, answer.error_message.as_deref(), &answer.name)
 }
 
-/// Raises a topic's number of partitions.
+/// Increases a topic's partition count.
 pub async fn grow_topic(source: &Cluster, name: &str, count: i32, validate_only: bool) -> Result<()> {
     let topic =
         CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);

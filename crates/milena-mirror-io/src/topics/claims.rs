@@ -60,7 +60,7 @@ pub async fn run(mirror: Arc<Mirror>) {
 }
 
 impl Claimer {
-    /// Never returns.
+    /// Blocks and compares the claimed topics. Never returns.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         if std::mem::replace(&mut self.round, plan.claims.round) != plan.claims.round {
             self.blocked.values_mut().for_each(|blocked| blocked.compared = None);

@@ -1,4 +1,4 @@
-//! One comparison with the source while it serves, and what is done about each difference.
+//! Compares topics with the source while it serves, and acts on each difference.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -38,36 +38,36 @@ use uuid::Uuid;
 use super::{ask, logs::Log, rights::Rights};
 use crate::Mirror;
 
-/// The settings of so many topics are asked for at a time: an answer has a few kilobytes for each.
+/// Maximum number of topics per DescribeConfigs request. The response has a few kilobytes per topic.
 pub const SETTINGS_AT_ONCE: usize = 500;
-/// So many changes are on their way to the control plane at a time.
+/// Maximum number of concurrent jobs, such as writes to the control plane.
 const CHANGES_AT_ONCE: usize = 32;
-/// A topic that could not be claimed is looked at again after so long.
+/// Delay before a rejected claim is checked again.
 const CLAIM_AGAIN: Duration = Duration::from_secs(10);
-/// A difference that lasts so long is a trouble.
+/// Time after which a remaining difference is reported as a trouble.
 const OVERDUE: Duration = Duration::from_secs(60);
-/// For so long a condition tells that a topic was made anew.
+/// Time for which a condition reports that a topic was re-created.
 const MADE_ANEW_TOLD_FOR: Duration = Duration::from_secs(600);
 
-/// What the broker that compares remembers from one comparison to the next. Nothing is lost with it.
+/// The state that the comparing broker keeps between comparisons. It is safe to lose.
 pub struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     begun: Instant,
-    /// Since when topics differ.
+    /// The time since which each topic has differed.
     differing: BTreeMap<String, Instant>,
     deletions: Deletions,
     guard: DeletionGuard,
     made_anew: BTreeMap<Arc<str>, Instant>,
-    /// Why topics could not be claimed, by our id.
+    /// Rejected claims by local topic id, with the time and the reason.
     refused: HashMap<Uuid, (Instant, Trouble)>,
     settings: Rotation,
-    /// By topic: the settings that cannot follow, or why none can be read.
+    /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
     unfollowed: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
     rights: Rights,
 }
 
-/// Goes through all topics, some at a time.
+/// Cycles through all topics in batches.
 #[derive(Default)]
 pub struct Rotation(Option<Arc<str>>);
 
@@ -90,7 +90,7 @@ impl Rotation {
     }
 }
 
-/// Runs jobs, some at a time.
+/// Runs jobs with limited concurrency. The results are in completion order.
 pub async fn side_by_side<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
     stream::iter(jobs).buffer_unordered(CHANGES_AT_ONCE).collect().await
 }
@@ -102,20 +102,20 @@ fn unresolved<'a>(differences: &'a [Difference<'_>]) -> impl Iterator<Item = &'a
 
 fn report(differences: &[Difference<'_>], troubles: Vec<Trouble>) -> PartReport {
     let names = first_few(unresolved(differences));
-    let waits_for = (!names.is_empty()).then(|| format!("topics that differ from the source's: {names}"));
+    let waits_for = (!names.is_empty()).then(|| format!("waiting for topics that differ from the source's: {names}"));
     PartReport { waits_for: waits_for.into_iter().collect(), troubles, ..PartReport::default() }
 }
 
 fn stopped_by(trouble: Trouble) -> PartReport {
     PartReport {
-        waits_for: vec!["the right source".to_owned()],
+        waits_for: vec!["waiting for spec.source to point at the correct cluster".to_owned()],
         troubles: vec![trouble],
         ..PartReport::default()
     }
 }
 
 impl Follower {
-    /// One that has seen nothing.
+    /// Creates a follower without any state.
     pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
         Follower {
             mirror,
@@ -132,14 +132,14 @@ impl Follower {
         }
     }
 
-    /// Compares, and leaves the rest to another broker.
+    /// Compares the topics without changing anything. Another broker applies the changes.
     pub async fn check(&self, plan: &MirrorPlan) -> Result<PartReport> {
         let listing = ask::list_topics(&self.mirror.source().await?).await?;
         let view = self.mirror.node.view();
         Ok(compare(plan, &view.image, &listing).map_or_else(stopped_by, |found| report(&found, Vec::new())))
     }
 
-    /// Compares, and acts.
+    /// Compares the topics and applies the changes.
     pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
         if let Some(report) = outdated_plan(plan, &self.mirror.node.view().image) {
             return Ok(report);
@@ -166,7 +166,7 @@ impl Follower {
                 | Difference::CutOver(_) => {}
             }
         }
-        // First, because a wiped source must not change topics, configs or ACLs either.
+        // Check deletions first, because a wiped source must not change topics, configs or ACLs either.
         if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
             return Ok(report(&differences, troubles));
         }
@@ -186,15 +186,15 @@ impl Follower {
         Ok(report)
     }
 
-    /// Tells of differences that stay although nothing was refused.
+    /// Tracks the differences, and returns a trouble for those that persist although no request failed.
     fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
         let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
         self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
         let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
         let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
         let message = format!(
-            "these topics have differed from the source's for a minute: {names}. Look at the conditions of their \
-             KafkaTopics, and whether every broker of the source can be reached"
+            "these topics have differed from the source's for a minute: {names}. Check the conditions of their \
+             KafkaTopics, and that every source broker is reachable"
         );
         Some(stopping("TopicNotFollowed", message))
     }
@@ -220,7 +220,7 @@ impl Follower {
                     candidates.extend((!here.follows(&pass.plan.name)).then_some(here.id));
                 }
                 Ok(Err(trouble)) => drop(refused.insert(here.id, (Instant::now(), trouble))),
-                Err(error) => debug!(topic = &*here.name, %error, "logs cannot be compared just now"),
+                Err(error) => debug!(topic = &*here.name, %error, "cannot compare logs with the source; retrying"),
             }
         }
         self.refused = refused;
@@ -255,8 +255,8 @@ impl Follower {
             let name = &*topic.name;
             if fate == Fate::Hidden {
                 let message = format!(
-                    "the mirror's login may not describe topic {name} at the source any more: give it that right, or \
-                     add \"!{name}\" to spec.topics and delete its KafkaTopic. Until then it stays, and no cut begins"
+                    "the mirror's principal is no longer authorized to describe topic {name} at the source: grant it Describe, or \
+                     add \"!{name}\" to spec.topics and delete the KafkaTopic. Until then, the topic is kept and cutover is blocked"
                 );
                 troubles.push(stopping("TopicHidden", message));
             }
@@ -266,7 +266,7 @@ impl Follower {
             warn!(
                 mirror = pass.plan.name,
                 topic = name,
-                ?fate,
+                recreated = fate == Fate::MadeAnew,
                 "soft-deleting a topic that was deleted at the source; `milena topics restore` undoes this"
             );
             if let Err(refusal) = pass.node.control.soft_delete_topic(topic.id).await {
@@ -281,7 +281,7 @@ impl Follower {
             troubles.push(told(
                 "TopicMadeAnew",
                 format!(
-                    "re-created at the source; `milena topics deleted` lists the earlier copies: {names}"
+                    "these topics were re-created at the source: {names}. `milena topics deleted` lists the earlier copies"
                 ),
             ));
         }
@@ -328,13 +328,13 @@ impl Follower {
         });
         troubles.extend(self.unfollowed.iter().map(|(name, found)| match found {
             Ok(lacking) => {
-                let message = format!("topic {name} goes without these settings of the source: {}", first_few(lacking));
+                let message = format!("these source configs of topic {name} are not mirrored: {}", first_few(lacking));
                 told("SettingsLeftOut", message)
             }
             Err(error) => {
                 let message = format!(
-                    "the settings of topic {name} cannot be read at the source, so a new topic here keeps all its \
-                     records: {error}"
+                    "cannot read the configs of topic {name} at the source, so a newly mirrored topic has unlimited \
+                     retention: {error}"
                 );
                 told("SettingsHidden", message)
             }
@@ -343,20 +343,20 @@ impl Follower {
     }
 }
 
-/// What one comparison goes by.
+/// The inputs of one comparison.
 pub struct Pass<'a> {
     /// This broker.
     pub node: &'a Node,
-    /// The mirror.
+    /// The mirror's plan.
     pub plan: &'a MirrorPlan,
-    /// Its source.
+    /// The source client.
     pub source: &'a Cluster,
-    /// What that has listed.
+    /// The source's topics.
     pub listing: &'a Listing,
 }
 
 impl Pass<'_> {
-    /// Makes the topics and partitions that only the source has.
+    /// Creates the topics and partitions that exist only at the source.
     pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<Trouble>> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
@@ -369,7 +369,7 @@ impl Pass<'_> {
                     let done = self.node.control.grow_topic(name, there.partitions(), Moves::default());
                     grown.push(async move { (name, done.await.err()) });
                 }
-                // It may be gone by now.
+                // The topic may have been deleted since it was listed.
                 (_, Some(Err(error))) if error.is_retriable() => {}
                 (Difference::Missing(_, there), Some(theirs)) => {
                     match self.new_topic(name, there, theirs.as_ref().ok()) {
@@ -387,7 +387,7 @@ impl Pass<'_> {
         }
         let grown = side_by_side(grown).await;
         let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
-            // Made a moment ago, by this broker or another.
+            // This broker or another one has just created the topic.
             let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
             Some(not_followed(name, &refusal))
         });
@@ -433,8 +433,8 @@ impl Pass<'_> {
         let (view, name) = (self.node.view(), &*here.name);
         if ask::mirrors_us(self.source, name, &view.image.cluster_id).await? {
             let message = format!(
-                "the source keeps topic {name} in step with this cluster: let its KafkaMirror say serving: Here and \
-                 keepSourceInStep: false, or delete that"
+                "the source syncs topic {name} with this cluster, so mirroring it would create a loop: set serving: Here and \
+                 keepSourceInStep: false on the source's KafkaMirror, or delete that KafkaMirror"
             );
             return Ok(Err(stopping("MirrorsInCircle", message)));
         }
@@ -452,14 +452,14 @@ impl Pass<'_> {
         info!(
             mirror = self.plan.name,
             topic = name,
-            "a topic that exists here follows the source from now on"
+            "claimed an existing topic; it now follows the source"
         );
         let given = self.node.control.give_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
         Ok(given.map_err(|refusal| not_followed(name, &refusal)))
     }
 }
 
-/// What has to change for a topic to have the source's settings, and those that cannot follow.
+/// Returns the changes that give a local topic the source's configs, and the configs that cannot be mirrored.
 pub fn settings_changes(node: &Node, topic: &Topic, theirs: &SourceSettings) -> (ConfigChanges, Vec<String>) {
     let replicas = topic.partitions.iter().flatten().map(|state| state.target().len()).min();
     changes_for(node, &topic.config, replicas.unwrap_or(1), theirs)
@@ -480,14 +480,14 @@ fn changes_for(
 }
 
 fn not_followed(name: &str, refusal: &Refusal) -> Trouble {
-    stopping("TopicNotFollowed", format!("topic {name} cannot follow the source: {refusal}"))
+    stopping("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
 }
 
 fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
     let (name, ours, theirs) = (&here.name, here.partition_count(), there.partitions());
     let message = format!(
-        "topic {name} has {ours} partitions here and {theirs} at the source: it was made anew there, or its KafkaTopic \
-         was changed. Add partitions at the source, or delete the KafkaTopic to have it mirrored anew"
+        "topic {name} has {ours} partitions here and {theirs} at the source: it was re-created at the source, or its \
+         KafkaTopic was changed. Add partitions at the source, or delete the KafkaTopic to mirror the topic again"
     );
     stopping("PartitionsDiffer", message)
 }

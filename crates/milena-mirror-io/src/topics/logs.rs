@@ -1,4 +1,4 @@
-//! Where a partition's log begins and ends, and a few of its batches: at the source, or at its leader here.
+//! Reads a partition's offset range and a few of its batches, from the source or from its local leader.
 
 use std::{ops::Range, time::Duration};
 
@@ -27,24 +27,24 @@ use tokio::task::block_in_place;
 
 use super::ask::{check, only, topic_name};
 
-/// So many offsets before an end are compared.
+/// Number of offsets before the end offset that are compared.
 const COMPARED_OFFSETS: i64 = 16;
-/// Of one read, unless its first batch is larger.
+/// Maximum size of one read in bytes, unless its first batch is larger.
 const READ_BYTES: i32 = 256 << 10;
-/// The last versions that name topics and not their ids.
+/// The last request versions that use topic names rather than topic ids.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 7;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
-/// How long another broker of this cluster may take.
+/// Timeout of a request to another broker of this cluster.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The log of one partition.
 #[derive(Clone, Copy)]
 pub enum Log<'a> {
-    /// At a broker of the source.
+    /// On a source broker.
     There(&'a Cluster, Place<'a>),
-    /// At another broker of this cluster.
+    /// On another broker of this cluster.
     Peer(&'a Peers, Place<'a>),
     /// On this broker.
     Own(&'a Partition),
@@ -55,9 +55,9 @@ pub enum Log<'a> {
 pub struct Place<'a> {
     /// Name of the topic.
     pub topic: &'a str,
-    /// Number of the partition.
+    /// Index of the partition.
     pub index: i32,
-    /// Id of the broker.
+    /// Broker id of the leader.
     pub leader: i32,
 }
 
@@ -66,14 +66,14 @@ fn leaderless(topic: &str, index: i32) -> Error {
 }
 
 impl<'a> Log<'a> {
-    /// A partition of the source.
+    /// Returns the log of a source partition.
     pub fn there(source: &'a Cluster, topic: &'a str, listed: &SourceTopic, index: i32) -> Result<Log<'a>> {
         let leader = usize::try_from(index).ok().and_then(|index| listed.leaders.get(index).copied());
         let leader = leader.filter(|leader| *leader >= 0).ok_or_else(|| leaderless(topic, index))?;
         Ok(Log::There(source, Place { topic, index, leader }))
     }
 
-    /// A partition of this cluster; `own` is this broker's replica, if it has one.
+    /// Returns the log of a local partition. `own` is this broker's replica, if it has one.
     pub fn here(
         peers: &'a Peers,
         topic: &'a Topic,
@@ -101,12 +101,12 @@ impl<'a> Log<'a> {
         }
     }
 
-    /// Its first offset.
+    /// Returns the log start offset.
     pub async fn start(self) -> Result<i64> {
         self.offset(EARLIEST).await
     }
 
-    /// The offset behind what is committed.
+    /// Returns the high watermark of a remote log, or the log end offset of this broker's log.
     pub async fn end(self) -> Result<i64> {
         self.offset(LATEST).await
     }
@@ -148,7 +148,7 @@ impl<'a> Log<'a> {
         check(answer.error_code, None, place.topic).map(|()| answer.records.unwrap_or_default())
     }
 
-    /// Shows the whole batches that hold these offsets, as far as they are not deleted, in order.
+    /// Passes the batches that contain these offsets to `show`, in order. Deleted offsets are skipped.
     pub async fn read(self, mut offsets: Range<i64>, show: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
         if !offsets.is_empty() {
             offsets.start = offsets.start.max(self.start().await?);

@@ -1,4 +1,5 @@
-//! Changes of topics that clients ask for while the source serves: made there, and answered once they show here.
+//! Proxies clients' topic changes while the source serves. A change is made at the source, and the client
+//! gets its response once the change is visible in this cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,16 +35,17 @@ use super::{
 };
 use crate::{Mirror, Mirrors};
 
-/// A client that gives a request less time, or none, waits up to so long.
+/// Minimum time that a request may wait, even if the client sets a shorter timeout or none.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
-/// Between two looks at something that is on its way.
+/// Polling interval while a change propagates.
 const LOOKS: Duration = Duration::from_millis(20);
-/// From this version of CreateTopics on, partitions and replicas may be left to the broker (KIP-464).
+/// The first version of CreateTopics that can use the broker's default partition count and replication factor
+/// (KIP-464).
 const DEFAULTS_VERSION: i16 = 4;
-/// From this version of DeleteTopics on, topics are named in another field (KIP-516).
+/// The first version of DeleteTopics that lists topics in the `topics` field (KIP-516).
 const DELETE_BY_ID_VERSION: i16 = 6;
 
-/// The way to the source for one topic. A cut waits until it is dropped.
+/// Proxies changes to one topic. A cutover waits until this value is dropped.
 pub struct TopicPassage {
     mirror: Arc<Mirror>,
     plan: Arc<MirrorPlan>,
@@ -53,7 +55,7 @@ pub struct TopicPassage {
     _holds_cut: OwnedRwLockReadGuard<()>,
 }
 
-/// The mirror whose source decides on the topic of that name, or will.
+/// Returns the mirror whose source owns the topic with this name, or will own it after a failback.
 fn deciding<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
     let is_its = |plan: &MirrorPlan| {
         image.topic(name).is_none_or(|it| {
@@ -63,7 +65,8 @@ fn deciding<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
     image.mirrors.values().find(|plan| plan.phase != Phase::Here && is_taken_by(plan, name) && is_its(plan))
 }
 
-/// The source's own answer where it gave one, else an error that clients retry.
+/// Converts an error for the client. It keeps the source's error code if there is one, and connection
+/// failures become retriable.
 fn refusal(error: Error) -> Refusal {
     let code = match &error {
         Error::Refused { error, .. } => ResponseError::try_from_code(error.code),
@@ -74,20 +77,21 @@ fn refusal(error: Error) -> Refusal {
     };
     Refusal::new(
         code.unwrap_or(ResponseError::RequestTimedOut),
-        format!("At the source of the mirror: {error}"),
+        format!("The request failed at the mirror's source: {error}"),
     )
 }
 
 fn late(name: &str) -> Refusal {
-    let message = format!("The source has changed topic '{name}', and that does not show here yet.");
+    let message = format!("Topic '{name}' was changed at the mirror's source, but the change has not been mirrored yet.");
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
 impl TopicPassage {
-    /// None where this cluster decides on the topic. During a cut, or on the way back, it waits for the outcome.
+    /// Returns a proxy for the topic, or `None` if this cluster owns it. During a cutover or failback, this
+    /// waits for the outcome.
     ///
     /// # Errors
-    /// The source cannot be reached, or `wait` is over.
+    /// Fails if the source is unreachable, or if `wait` expires.
     pub async fn open(
         mirrors: &Mirrors,
         name: &str,
@@ -98,7 +102,8 @@ impl TopicPassage {
             let view = mirrors.node.view();
             let Some(wanted) = deciding(&view.image, name) else { return Ok(None) };
             if let Some(mirror) = mirrors.get(&wanted.name) {
-                // Before the phase is read: the last comparison then waits for this change, or the change is not made.
+                // Lock before reading the phase, so that either the cutover's last comparison waits for this
+                // change or the change is not made.
                 let _holds_cut = mirror.passing_on.clone().read_owned().await;
                 let plan = mirror.plan();
                 if matches!(plan.phase, Phase::Following | Phase::Draining) {
@@ -114,7 +119,7 @@ impl TopicPassage {
                 }
             }
             if Instant::now() >= until {
-                let message = format!("KafkaMirror {} is changing sides; nothing was done.", wanted.name);
+                let message = format!("KafkaMirror {} is in a cutover or failback. Nothing was changed; retry.", wanted.name);
                 return Err(Refusal::new(ResponseError::RequestTimedOut, message));
             }
             sleep(LOOKS).await;
@@ -129,7 +134,8 @@ impl TopicPassage {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// The topic as the source lists it, if that is still the cluster which is mirrored. It also learns who the controller is.
+    /// Lists the topic at the source, and checks that the source is still the mirrored cluster. The request
+    /// also refreshes the controller id.
     async fn listing(&self) -> Result<Listing, Refusal> {
         let listing =
             Listing::of(&self.source.metadata(&Topics::Named(&[&self.name])).await.map_err(refusal)?);
@@ -138,7 +144,7 @@ impl TopicPassage {
         Ok(listing)
     }
 
-    /// Makes here what the source has of the topic, and waits until that is at least so many partitions, all with leaders.
+    /// Mirrors the topic now, and waits until it has at least `partitions` partitions, all with leaders.
     async fn follow(&self, partitions: i32) -> Result<Arc<Topic>, Refusal> {
         let is_served = |topic: &&Arc<Topic>| {
             let is_led = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -164,17 +170,18 @@ impl TopicPassage {
         }
     }
 
-    /// CreateTopics. The answer is none where it is only checked.
+    /// Proxies CreateTopics. Returns the new topic, or `None` if `validate_only` is set.
     ///
     /// # Errors
-    /// The source's refusal, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn create(
         &self,
         asked: &CreatableTopic,
         validate_only: bool,
     ) -> Result<Option<Arc<Topic>>, Refusal> {
         let (mut topic, listing) = (asked.clone(), self.listing().await?);
-        // Brokers of this cluster are none of the source's: their numbers are what is left of an assignment.
+        // Local broker ids are meaningless at the source, so an assignment is reduced to its partition and
+        // replica counts.
         if let Some(first) = asked.assignments.first() {
             topic.num_partitions = i32::try_from(asked.assignments.len()).unwrap_or(i32::MAX);
             topic.replication_factor = i16::try_from(first.broker_ids.len()).unwrap_or(i16::MAX);
@@ -195,7 +202,7 @@ impl TopicPassage {
         match ask::create_topic(&self.source, topic, validate_only).await.map_err(refusal) {
             Ok(()) if validate_only => Ok(None),
             Ok(()) => self.follow(1).await.map(Some),
-            // The client goes on to use it.
+            // The client is about to use the topic, so wait until it exists locally.
             Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => {
                 self.follow(1).await.and(Err(refusal))
             }
@@ -203,10 +210,11 @@ impl TopicPassage {
         }
     }
 
-    /// Metadata that allows creation: the source's own settings say whether it makes the topic, and how.
+    /// Proxies a Metadata request that allows auto-creation. The source's configs decide whether and how the
+    /// topic is created.
     ///
     /// # Errors
-    /// UNKNOWN_TOPIC_OR_PARTITION or another refusal of the source, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, such as `UNKNOWN_TOPIC_OR_PARTITION`, or `REQUEST_TIMED_OUT`.
     pub async fn ensure(&self) -> Result<Arc<Topic>, Refusal> {
         self.listing().await?;
         let response =
@@ -220,20 +228,20 @@ impl TopicPassage {
         }
     }
 
-    /// CreatePartitions.
+    /// Proxies CreatePartitions.
     ///
     /// # Errors
-    /// The source's refusal, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn grow(&self, count: i32, validate_only: bool) -> Result<(), Refusal> {
         self.listing().await?;
         ask::grow_topic(&self.source, &self.name, count, validate_only).await.map_err(refusal)?;
         if validate_only { Ok(()) } else { self.follow(count).await.map(drop) }
     }
 
-    /// DeleteTopics. A later topic of that name at the source stays.
+    /// Proxies DeleteTopics. If the source has re-created the topic, the new topic is not deleted.
     ///
     /// # Errors
-    /// The source's refusal, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn delete(&self, topic: &Topic) -> Result<(), Refusal> {
         let listing = self.listing().await?;
         if listing.topic(&self.name).is_none() || listing.origin_of(topic).is_some() {
@@ -250,7 +258,7 @@ impl TopicPassage {
             if answer.error_code != ResponseError::UnknownTopicOrPartition.code() {
                 check(answer.error_code, answer.error_message.as_deref(), &self.name).map_err(refusal)?;
             }
-            // While a broker there still lists it, it would be made again here.
+            // While a source broker still lists the topic, the mirror would re-create it locally.
             while self.listing().await?.origin_of(topic).is_some() && !self.time_left().is_zero() {
                 sleep(LOOKS).await;
             }
@@ -258,10 +266,11 @@ impl TopicPassage {
         topics::delete(self.node(), topic.id, self.time_left()).await
     }
 
-    /// DeleteRecords for one partition; answers where the source's log begins now. Ours follows by the next fetch.
+    /// Proxies DeleteRecords for one partition, and returns the source's new log start offset. The local log
+    /// follows with the next fetch.
     ///
     /// # Errors
-    /// The source's refusal, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn delete_records(&self, index: i32, offset: i64) -> Result<i64, Refusal> {
         let listing = self.listing().await?;
         let log = listing.topic(&self.name).map(|listed| Log::there(&self.source, &self.name, listed, index));
@@ -283,10 +292,11 @@ impl TopicPassage {
         check(answer.error_code, None, &self.name).map(|()| answer.low_watermark).map_err(refusal)
     }
 
-    /// Changes settings as `changes` derives from those that the topic has at the source; answers the changes.
+    /// Proxies a config change, and returns the changes made. `changes` computes them from the topic's
+    /// overrides at the source.
     ///
     /// # Errors
-    /// The source's refusal, or REQUEST_TIMED_OUT.
+    /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn alter(
         &self,
         changes: impl FnOnce(&Config) -> Result<ConfigChanges, Refusal>,

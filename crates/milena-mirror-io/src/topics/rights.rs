@@ -1,4 +1,4 @@
-//! The source's access control lists and quotas, asked for and written here.
+//! Reads the source's ACLs and quotas, and applies them to this cluster.
 
 use std::time::Duration;
 
@@ -24,10 +24,11 @@ use super::{
     follow::side_by_side,
 };
 
-/// A source that refuses is asked no more often, but for the last time in a cut: it logs each refusal.
+/// Delay after an authorization failure, because the source logs each denied request. The last comparison of
+/// a cutover ignores it.
 const AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
-/// What was found last.
+/// The results of the last sync of ACLs and quotas.
 #[derive(Default)]
 pub struct Rights {
     refused: Option<Instant>,
@@ -36,7 +37,8 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Brings the mirror's KafkaUsers and shared quotas in line. A cutover is retried if its last comparison fails temporarily.
+    /// Syncs the mirror's KafkaUsers and shared quotas with the source. A cutover is retried if its last
+    /// comparison fails temporarily.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
         if plan.phase != Phase::Holding && self.refused.is_some_and(|since| since.elapsed() < AFTER_REFUSAL) {
             return self.troubles.clone();
@@ -60,10 +62,10 @@ impl Rights {
             )];
         }
         let users = node.view().image.users.clone();
-        // A cluster that checks no rights needs none.
+        // A cluster without authorization needs no ACLs.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
         {
-            troubles.push(told("RightsHidden", format!("access control lists do not follow: {error}")));
+            troubles.push(told("RightsHidden", format!("cannot mirror the source's ACLs: {error}")));
         }
         let changes = user_changes(plan, &users, rules.as_deref().ok(), quotas.as_ref().ok());
         let mut jobs: Vec<_> =
@@ -74,19 +76,19 @@ impl Rights {
                 changes.into_iter().map(|(entity, changes)| node.control.alter_quotas(entity, changes)),
             );
             let named = |(entity, quota): (QuotaEntity, Quota)| {
-                format!("{} of {}, which has another value here", quota.name(), shown(&entity))
+                format!("{} of {}, which has a different value here", quota.name(), shown(&entity))
             };
             left_out.extend(differing.into_iter().map(named));
         }
         match side_by_side(jobs).await.into_iter().find_map(std::result::Result::err) {
             Some(refusal) => {
-                troubles.push(told("RightsLeftOut", format!("rights cannot be written: {refusal}")))
+                troubles.push(told("RightsLeftOut", format!("cannot store the mirrored ACLs and quotas: {refusal}")))
             }
             None => self.quotas = quotas.unwrap_or_else(|_| std::mem::take(&mut self.quotas)),
         }
         if !left_out.is_empty() {
             let message =
-                format!("these rights and quotas of the source do not hold here: {}", first_few(left_out));
+                format!("these ACLs and quotas of the source are not mirrored: {}", first_few(left_out));
             troubles.push(told("RightsLeftOut", message));
         }
         self.troubles = troubles;

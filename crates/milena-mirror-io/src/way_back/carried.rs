@@ -28,7 +28,7 @@ use crate::topics::{
     logs::{Log, Place},
 };
 
-/// Interval between searches of our log for the markers of carried transactions.
+/// Interval between searches of the local log for the markers of carried transactions.
 const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks whether the source has ended a transaction on its own.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
-/// A run of placeholders in our log.
+/// Consecutive placeholders in the local log.
 pub struct Reserved {
     offsets: Range<i64>,
     transactions: Vec<Carried>,
@@ -47,7 +47,7 @@ struct Carried {
     placeholder: Placeholder,
     /// The outcome in this cluster, once it is known.
     is_commit: Option<bool>,
-    /// Whether nothing more needs to be asked of the source.
+    /// Whether the transaction needs no more requests to the source.
     is_ended: bool,
 }
 
@@ -111,7 +111,8 @@ impl Reserved {
         }
     }
 
-    /// Checks that the source has only markers at the reserved offsets, and that they agree with ours.
+    /// Checks that the source has only markers at the reserved offsets, and that they agree with the local
+    /// outcomes.
     pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), Stop> {
         let (filled, mut batches) =
             (self.offsets.start..self.offsets.end.min(source.end().await?), Vec::new());
@@ -132,7 +133,7 @@ impl Reserved {
                     placeholder.id.clone().unwrap_or_else(|| format!("producer {}", placeholder.producer.id));
                 return Err(Stop::Unkept(format!(
                     "the source {there} the transaction of {name}, which was open at cutover and is {here} here. Delete the \
-                     topic at the source to have it written again, or leave it out of spec.topics"
+                     topic at the source to have it written again, or exclude it from spec.topics"
                 )));
             }
         }
@@ -172,8 +173,9 @@ async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)
     Ok(markers)
 }
 
-/// Asks the source to end a transaction, and waits for its markers. It is no error if the source has ended it in another way,
-/// or if a transaction with records cannot be ended from here: the source's log shows both.
+/// Asks the source to end a transaction, and waits for its markers. It is not an error if the source has
+/// already ended it differently, or if the mirror may not end a transaction that has records. The source's
+/// log reveals both cases later.
 async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
     use ResponseError::{
         InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
@@ -205,7 +207,8 @@ async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit:
     end.await.or_else(|error| if error.kafka().is_some_and(is_final) { Ok(()) } else { Err(error) })
 }
 
-/// Returns None if the source does not reveal the id, as before Kafka 3.0.
+/// Returns the placeholder's transactional id, or `None` if the source does not reveal it, as before Kafka
+/// 3.0.
 async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result<Option<String>> {
     if placeholder.id.is_some() {
         return Ok(placeholder.id.clone());

@@ -1,4 +1,5 @@
-//! What the writers of one broker share: the source's list of topics, and requests that carry batches of many partitions.
+//! The state that a broker's writers share: the source's topic list, and Produce requests that combine many
+//! partitions.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -28,25 +29,26 @@ use crate::{
     },
 };
 
-/// So many partitions have records in memory at a time.
+/// Maximum number of partitions that hold records in memory at the same time.
 const STEPS_AT_ONCE: usize = 256;
-/// Requests to one broker are filled up to so many bytes together.
+/// Target size in bytes of all requests to one broker in one round trip.
 const ROUND_BYTES: usize = 8 << 20;
-/// What the source has said of a topic serves all its writers for so long.
+/// Time for which the source's topic metadata is cached for all writers.
 pub const SHARED_FOR: Duration = Duration::from_secs(1);
-/// The last version in which a Produce adds no partition to a transaction, and names topics.
+/// The last version of Produce that does not implicitly add partitions to a transaction. It also uses topic
+/// names.
 pub const PRODUCE_VERSION: i16 = 11;
 
-/// The way to the source.
+/// The writers' shared access to the source.
 pub struct Link {
-    /// Whose it is.
+    /// The mirror.
     pub mirror: Arc<Mirror>,
-    /// Held during a step.
+    /// Limits concurrent steps. A writer holds a permit during a step.
     pub steps: Semaphore,
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
-    /// By topic: whether the source mirrors it from this cluster, and when that was asked.
+    /// For each topic, whether the source mirrors it from this cluster, and the time of that check.
     circles: Mutex<HashMap<String, Circle>>,
-    /// By the source's broker and the kind of job. Its task ends when the queue is dropped.
+    /// Job queues by source broker and delivery mode. A queue's task ends when the queue is dropped.
     queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
 }
 
@@ -72,7 +74,7 @@ struct Job {
 }
 
 impl Link {
-    /// Connects to nothing yet.
+    /// Creates a link. Connections are opened on demand.
     pub fn new(mirror: Arc<Mirror>) -> Link {
         let steps = Semaphore::new(STEPS_AT_ONCE);
         Link {
@@ -84,7 +86,7 @@ impl Link {
         }
     }
 
-    /// The source's topics as they were at most so long ago.
+    /// Returns the source's topics, from the cache if it is younger than `age`.
     pub async fn listing(&self, source: &Cluster, age: Duration) -> Result<Arc<Listing>> {
         let mut known = self.listing.lock().await;
         if let Some((_, listing)) = known.as_ref().filter(|(since, _)| since.elapsed() < age) {
@@ -95,7 +97,7 @@ impl Link {
         Ok(listing)
     }
 
-    /// Whether the source keeps a topic in step with this cluster by a mirror of its own.
+    /// Returns whether the source syncs a topic with this cluster through its own mirror.
     pub async fn is_circle(&self, source: &Cluster, topic: &str) -> Result<bool> {
         let answer = {
             let mut circles = self.circles.lock();
@@ -109,7 +111,7 @@ impl Link {
         answer.get_or_try_init(|| ask::mirrors_us(source, topic, &our_id)).await.copied()
     }
 
-    /// Produces batches in order, and answers the offset of each.
+    /// Produces batches in order, and returns the offset of each.
     pub async fn produce(&self, place: Place<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
         self.submit(place, batches, Delivery::Sequenced).await
     }
@@ -134,10 +136,10 @@ impl Link {
 }
 
 fn unanswered() -> Error {
-    Error::Missing("answer of the source".to_owned())
+    Error::Missing("response from the source".to_owned())
 }
 
-/// A request with one batch for each of some partitions.
+/// Builds a Produce request with one batch per partition.
 pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Bytes)>) -> ProduceRequest {
     let mut topics = BTreeMap::<&str, Vec<PartitionProduceData>>::new();
     for (topic, index, batch) in batches {
@@ -152,12 +154,12 @@ pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Byte
         .with_topic_data(topics.into_iter().map(topic).collect())
 }
 
-/// The offset that a partition's batch got.
+/// Returns the offset that the source assigned to a partition's batch.
 pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<i64> {
     let topics = response.responses.iter().filter(|answer| *answer.name.0 == *topic);
     let answer = topics.flat_map(|topic| &topic.partition_responses).find(|answer| answer.index == index);
     let answer = answer.ok_or_else(unanswered)?;
-    check(answer.error_code, answer.error_message.as_deref(), "the source refuses a batch")
+    check(answer.error_code, answer.error_message.as_deref(), "the source rejected a batch")
         .map(|()| answer.base_offset)
 }
 
@@ -177,7 +179,7 @@ async fn send_jobs(
             bytes += size(&job);
             jobs.push(job);
         }
-        // A writer that has ended may have a successor in this round.
+        // Drop the jobs of stopped writers, because their successors may have jobs in the same round trip.
         jobs.retain(|job| !job.answer.is_closed());
         let responses = match delivery {
             Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
@@ -192,7 +194,8 @@ async fn send_jobs(
     }
 }
 
-/// The first batch of each job in one request, the second in the next, without waiting between them.
+/// Sends the first batch of each job in one request, the second in the next, and so on, without waiting
+/// between requests.
 async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<ProduceResponse>> {
     let connection = match async { mirror.source().await?.broker(broker).await }.await {
         Ok(connection) => connection,

@@ -1,4 +1,5 @@
-//! After the cut the source gets the topics, partitions and settings that are made here. Nothing is ever deleted there.
+//! Writes new topics, new partitions and config changes back to the source after cutover. Nothing is ever
+//! deleted at the source.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::{
     },
 };
 
-/// Keeps the source's topics in step with ours.
+/// Keeps the source's topics in sync with the local ones.
 pub struct Keeper {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
@@ -26,12 +27,12 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// One that has seen nothing.
+    /// Creates the initial state.
     pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Keeper {
         Keeper { mirror, peers, settings: Rotation::default() }
     }
 
-    /// Compares, and acts.
+    /// Compares the topics and applies the changes to the source.
     pub async fn keep(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
         let source = self.mirror.source().await?;
         let listing = ask::list_topics(&source).await?;
@@ -47,14 +48,15 @@ impl Keeper {
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
         let (mut report, mut jobs) = (PartReport::default(), Vec::new());
-        // The way back would wait for a topic that names the mirror, and nothing writes this one to the source.
+        // Release excluded topics. A failback would wait for every topic that names the mirror, and these are
+        // not written back.
         let is_left_out =
             |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !is_taken_by(plan, &topic.name);
         for topic in image.topics.values().filter(|it| is_left_out(it)) {
             let Some(origin) = topic.origin.clone() else { continue };
-            report.waits_for.push(format!("topic {}, which leaves the mirror", topic.name));
+            report.waits_for.push(format!("waiting for topic {} to be removed from the mirror", topic.name));
             let none = Mirrored { mirror: String::new(), id: None, origin };
-            // What fails is tried again by the next comparison.
+            // The next comparison retries a failure.
             let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
         }
         for topic in &differing {
@@ -66,32 +68,32 @@ impl Keeper {
                 };
                 Some(stopping(
                     "SourceNotInStep",
-                    format!("topic {} is not kept in step at the source: {}", topic.name, why?),
+                    format!("cannot write topic {} back to the source: {}", topic.name, why?),
                 ))
             });
         }
         report.troubles.extend(side_by_side(jobs).await.into_iter().flatten());
         if !differing.is_empty() {
             let names = first_few(differing.iter().map(|topic| &topic.name));
-            report.waits_for.push(format!("topics that the source has to get: {names}"));
+            report.waits_for.push(format!("waiting for these topics to be written back to the source: {names}"));
         }
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
         for some in next.chunks(SETTINGS_AT_ONCE) {
             match write_settings(&source, some).await {
-                // After the failback the source's configs would overwrite ours.
+                // After the failback, the source's configs would overwrite the local ones.
                 Err(error) if ask::is_transient(&error) && plan.phase == Phase::Returning => {
                     return Err(error);
                 }
                 Err(error) => report
                     .troubles
-                    .push(told("SettingsLeftOut", format!("the source does not take a setting: {error}"))),
+                    .push(told("SettingsLeftOut", format!("cannot write a topic config back to the source: {error}"))),
                 Ok(()) => {}
             }
         }
         Ok(report)
     }
 
-    /// Takes the next step for a topic that differs; answers why there is none.
+    /// Takes the next step to sync a topic that differs. Returns the reason if the topic cannot be synced.
     async fn bring(
         &self,
         plan: &MirrorPlan,
@@ -104,7 +106,7 @@ impl Keeper {
             for index in 0..count {
                 let own = view.hosted.partition(topic.id, index).map(|own| &**own);
                 if Log::here(&self.peers, topic, index, own)?.start().await? > 0 {
-                    let why = "it lacks the topic, whose first records are deleted here. Leave it out of spec.topics";
+                    let why = "the source lacks the topic, and its first records are already deleted here. Exclude it from spec.topics";
                     return Ok(Some(why.to_owned()));
                 }
             }
@@ -120,7 +122,7 @@ impl Keeper {
         };
         let Some(there) = listed else { return Ok(None) };
         if there.partitions() > count {
-            return Ok(Some(format!("it has {} partitions there, and {count} here", there.partitions())));
+            return Ok(Some(format!("it has {} partitions at the source and {count} here", there.partitions())));
         }
         if topic.mirror.as_deref() == Some(&plan.name) && listing.origin_of(topic).is_some() {
             return match ask::grow_topic(source, name, count, false).await {
@@ -131,24 +133,26 @@ impl Keeper {
         for index in 0..there.partitions() {
             let Ok(log) = Log::there(source, name, there, index) else { return Ok(None) };
             if log.end().await? > 0 {
-                let why = "another topic of that name has records there. Delete that, or leave it out of spec.topics";
+                let why = "the source has a different, nonempty topic with this name. Delete that topic, or exclude it from spec.topics";
                 return Ok(Some(why.to_owned()));
             }
         }
-        // Before its records, which the source's defaults may refuse or delete. What fails is told by the next comparison.
+        // Write the configs before any records, which the source's defaults might reject or delete. The next
+        // comparison reports a failure.
         let _ = write_settings(source, &[topic]).await;
         let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
         Ok(given.err().map(|refusal| refusal.message))
     }
 }
 
-/// Whether a change is refused as it was made a moment ago, and the source's list does not show it yet.
+/// Returns whether a change failed because it was just made, and the source's topic list does not show it
+/// yet.
 fn is_done_already(error: &Error) -> bool {
     use kafka_protocol::ResponseError::{InvalidPartitions, TopicAlreadyExists};
     error.kafka().is_some_and(|error| error.is(TopicAlreadyExists) || error.is(InvalidPartitions))
 }
 
-/// Gives the source the settings of these topics; answers the first refusal.
+/// Writes the configs of these topics to the source. Returns the first error.
 async fn write_settings(source: &Cluster, topics: &[&Topic]) -> Result<()> {
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let (described, mut outcome) = (ask::describe_settings(source, &names, None).await?, Ok(()));

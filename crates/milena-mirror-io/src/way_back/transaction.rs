@@ -1,4 +1,5 @@
-//! Aborted transactions at the source: the one way in which a client fills an offset with something that nobody reads.
+//! Writes aborted transactions to the source. They are the only way for a client to fill an offset with
+//! something that consumers skip.
 
 use std::time::Duration;
 
@@ -19,11 +20,13 @@ use crate::topics::{
     logs::Place,
 };
 
-/// The last version of these requests in which an epoch lasts for many transactions, and one key is asked for.
+/// The last version of these requests in which a producer epoch spans many transactions, and FindCoordinator
+/// takes a single key.
 pub const CLASSIC_VERSION: i16 = 3;
 const TRANSACTION_KEY: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// While the coordinator is still ending the transaction before, it is asked so often, with this pause.
+/// Maximum number of attempts, and the pause between them, while the coordinator is still ending the previous
+/// transaction.
 const BUSY_ATTEMPTS: usize = 200;
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
@@ -34,7 +37,7 @@ pub struct Aborter {
     producer: Producer,
 }
 
-/// Whether a request is to be sent again, after a pause.
+/// Returns whether a request should be retried because of `CONCURRENT_TRANSACTIONS`. If so, it pauses first.
 pub async fn is_busy(code: i16, attempts: &mut usize) -> bool {
     *attempts += 1;
     let is_busy = code == ResponseError::ConcurrentTransactions.code() && *attempts < BUSY_ATTEMPTS;
@@ -52,7 +55,8 @@ pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
 }
 
 impl Aborter {
-    /// Fences the partition's former leaders. What one of them left open is aborted, which moves the source's end.
+    /// Initializes the producer, which fences the partition's former leaders. A transaction that one of them
+    /// left open is aborted, which advances the source's end offset.
     pub async fn begin(source: &Cluster, mirror: &str, place: Place<'_>) -> Result<Aborter> {
         let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
         let what = format!("transactional id {name}");
@@ -93,7 +97,7 @@ impl Aborter {
         }
     }
 
-    /// Writes a batch in the transaction, and answers its offset.
+    /// Writes a batch in the transaction, and returns its offset.
     pub async fn produce(&mut self, source: &Cluster, place: Place<'_>, batch: Outgoing) -> Result<i64> {
         let batch = batch.in_transaction_of(self.producer);
         let request = produce_request([(place.topic, place.index, &batch.to_bytes())].into_iter());
@@ -102,7 +106,7 @@ impl Aborter {
         offset_in(&source.ask(place.leader, &request, PRODUCE_VERSION).await?, place.topic, place.index)
     }
 
-    /// Ends the transaction. The source writes its marker a moment later.
+    /// Aborts the transaction. The source writes the marker shortly after it responds.
     pub async fn abort(&self, source: &Cluster) -> Result<()> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())

@@ -1,4 +1,4 @@
-//! Keeps one partition of the source in step with this broker's log.
+//! Writes one partition's local log back to the source.
 
 use std::{
     sync::{
@@ -31,44 +31,45 @@ use super::{
 };
 use crate::topics::logs::{Log, Place};
 
-/// Of our log for one step, unless its first batch is larger.
+/// Maximum number of bytes read from the local log per step, unless the first batch is larger.
 const STEP_BYTES: usize = 128 << 10;
-/// Number of offsets before the source's end that are compared with our log.
+/// Number of offsets before the source's end that are compared with the local log.
 const COMPARED_OFFSETS: i64 = 16;
-/// An idle partition's end at the source is asked for this often: another client may write there.
+/// Interval between checks of an idle partition's end offset at the source, where another client may write.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// After a failure, doubling.
+/// Bounds of the exponential backoff after a failure.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Between two looks for a marker.
+/// Interval between checks whether the source has written a marker.
 const MARKER_PAUSE: Duration = Duration::from_millis(2);
-/// Between two looks at whether writes are held.
+/// Interval between checks whether a failback holds writes yet.
 const HELD_PAUSE: Duration = Duration::from_millis(100);
-/// A marker that stays away so long is fetched by a new epoch.
+/// Timeout for a marker to appear. After it, the writer restarts with a new producer epoch, which forces the
+/// marker.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a partition stands.
+/// The write-back status of a partition.
 #[derive(Clone)]
 pub struct Standing {
-    /// Of the source's log; none until that is known.
+    /// The source's log end offset, or `None` until it is known.
     pub end: Option<i64>,
-    /// When the source last had all that was decided here.
+    /// The last time at which the source had all records below the local last stable offset.
     pub in_step: Instant,
-    /// The round of the way back in which the source has all, for good.
+    /// The failback round in which the source has all records and no more can be written.
     pub ready_in: Option<i64>,
-    /// Why it does not get on.
+    /// The reason why write-back makes no progress.
     pub trouble: Option<String>,
 }
 
 /// Why a writer stops.
 pub enum Stop {
-    /// It may go better a moment later, as after an election there.
+    /// A request failed. A retry may succeed, for example after an election at the source.
     Failed(Error),
-    /// The writer waits for this. It is reported if it lasts.
+    /// The writer is waiting for something. The reason is reported if it persists.
     Waits(String),
-    /// It is told at once, and looked at again now and then.
+    /// Offsets cannot be preserved. The reason is reported at once, and the writer checks again periodically.
     Unkept(String),
-    /// Our records lie at other offsets there.
+    /// A batch got a different offset at the source.
     Misplaced { wanted: i64, got: i64 },
 }
 
@@ -80,17 +81,18 @@ impl From<Error> for Stop {
 
 /// The writer of one partition, for one leader epoch.
 pub struct Writer {
-    /// What it reads.
+    /// The replica that is written back.
     pub replica: Arc<Partition>,
     link: Arc<Link>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// Where a batch of ours was to lie at the source, and another client had written.
+    /// The offset at which a batch should have been at the source, if another client wrote first. Otherwise
+    /// `i64::MAX`.
     ours_up_to: AtomicI64,
     standing: Mutex<Standing>,
 }
 
-/// What a writer keeps until something fails.
+/// The state that a writer keeps until something fails.
 struct Session<'a> {
     source: &'a Cluster,
     place: Place<'a>,
@@ -99,7 +101,7 @@ struct Session<'a> {
 }
 
 impl Writer {
-    /// One that knows nothing of the source.
+    /// Creates a writer that has not contacted the source yet.
     pub fn new(link: Arc<Link>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
         let standing =
             Mutex::new(Standing { end: None, in_step: Instant::now(), ready_in: None, trouble: None });
@@ -113,26 +115,26 @@ impl Writer {
         }
     }
 
-    /// Whether it is still the right one.
+    /// Returns whether the writer still matches the replica, its leader epoch and the topic's origin.
     pub fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
             && self.epoch == replica.state().leader_epoch
             && self.topic.origin == topic.origin
     }
 
-    /// How it stands now.
+    /// Returns the current status.
     pub fn standing(&self) -> Standing {
         self.standing.lock().clone()
     }
 
-    /// Writes until it is ended.
+    /// Writes records back until the task is aborted.
     pub async fn run(self: Arc<Self>) {
         let mut pause = SHORTEST_PAUSE;
         loop {
             let Err(stop) = self.write(&mut pause).await;
             let trouble = match stop {
                 Stop::Failed(error) => {
-                    debug!(partition = self.replica.name(), %error, "the way back pauses");
+                    debug!(partition = self.replica.name(), %error, "write-back failed; retrying");
                     (pause == LONGEST_PAUSE).then(|| error.to_string())
                 }
                 Stop::Waits(why) => (pause == LONGEST_PAUSE).then_some(why),
@@ -140,7 +142,7 @@ impl Writer {
                 Stop::Misplaced { wanted, got } => {
                     debug!(
                         partition = self.replica.name(),
-                        wanted, got, "a batch has another offset at the source"
+                        wanted, got, "a batch got an unexpected offset at the source"
                     );
                     self.ours_up_to.store(wanted, Ordering::Relaxed);
                     Some(not_ours(got))
@@ -160,12 +162,12 @@ impl Writer {
         let listing = self.link.listing(&source, SHARED_FOR).await?;
         let listed = listing
             .origin_of(&self.topic)
-            .ok_or_else(|| Error::Missing(format!("topic {name} of the mirror")))?;
+            .ok_or_else(|| Error::Missing(format!("mirrored topic {name} at the source")))?;
         let Log::There(_, place) = Log::there(&source, name, listed, self.replica.index)? else {
             return Err(Error::Missing(format!("topic {name}")).into());
         };
         if self.link.is_circle(&source, name).await? {
-            return Err(Stop::Unkept("it follows this cluster by a KafkaMirror of its own".to_owned()));
+            return Err(Stop::Unkept("the source mirrors this topic from this cluster with its own KafkaMirror".to_owned()));
         }
         let mut session = Session { source: &source, place, known: SourceLog::default(), aborter: None };
         self.look(&mut session).await?;
@@ -192,21 +194,21 @@ impl Writer {
                 Ok(()) = plans.changed() => {}
                 () = sleep(HELD_PAUSE), if waits => {}
                 () = sleep(LOOK_INTERVAL) => {
-                    // A topic that was made anew there is another one.
+                    // A topic that was re-created at the source is a different topic.
                     if self.link.listing(&source, LOOK_INTERVAL).await?.origin_of(&self.topic).is_none() {
-                        return Err(Error::Missing(format!("topic {name} of the mirror")).into());
+                        return Err(Error::Missing(format!("mirrored topic {name} at the source")).into());
                     }
                     self.look(&mut session).await?;
                 }
             }
-            // Nothing was to be written until now.
+            // There was nothing to write until now, so the source was in sync.
             session.known.note_end(session.known.end());
             self.standing.lock().in_step = Instant::now();
         }
     }
 
-    /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take offsets that
-    /// our records need.
+    /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take
+    /// offsets that local records need.
     async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), Stop> {
         let (source, place) = (session.source, session.place);
         let mut reserved = Reserved::around(&self.replica, session.known.end()).await?;
@@ -230,8 +232,8 @@ impl Writer {
         }
     }
 
-    /// Checks that the source's last batches match our log. If the source has abort markers beyond the end of our log, our log
-    /// skips their offsets.
+    /// Checks that the source's last batches match the local log. If the source has abort markers beyond the
+    /// end of the local log, the local log skips their offsets.
     async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), Stop> {
         let reader = self.replica.reader();
         let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
@@ -268,12 +270,13 @@ impl Writer {
         for offset in own_end..end {
             let skipped = self.replica.skip_offset(self.epoch, offset);
             skipped
-                .map_err(|error| Stop::Waits(format!("offset {offset} cannot be skipped here: {error}")))?;
+                .map_err(|error| Stop::Waits(format!("cannot skip offset {offset} in the local log: {error}")))?;
         }
         Ok(())
     }
 
-    /// Asks where the source's log ends. What we have not written there ourselves has to be ours.
+    /// Reads the source's end offset. If this writer did not write the last records, they must match the
+    /// local log.
     async fn look(&self, session: &mut Session<'_>) -> Result<(), Stop> {
         let theirs = Log::There(session.source, session.place);
         let end = theirs.end().await?;
@@ -289,7 +292,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes the next step; false where the source has all that is decided here.
+    /// Runs the next step. Returns false if the source has all records below the last stable offset.
     async fn step(&self, session: &mut Session<'_>) -> Result<bool, Stop> {
         let (reader, from) = (self.replica.reader(), session.known.end());
         let end = reader.last_stable_offset(self.replica.high_watermark());
@@ -297,7 +300,7 @@ impl Writer {
             return Ok(false);
         }
         if from < reader.log_start_offset() {
-            return Err(Stop::Unkept(format!("offset {from} was deleted here before it was written there")));
+            return Err(Stop::Unkept(format!("offset {from} was deleted in this cluster before it was written back")));
         }
         let _permit = self.link.steps.acquire().await;
         let next = block_in_place(|| {
@@ -341,7 +344,7 @@ impl Writer {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
                 Ok(got) => return Err(Stop::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
-                    // What another leader has written shows once it is committed there.
+                    // Another leader's writes become visible once the source has committed them.
                     sleep(SHORTEST_PAUSE).await;
                     self.look(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
@@ -407,7 +410,7 @@ impl Writer {
 
 pub fn not_ours(end: i64) -> String {
     format!(
-        "it has records before offset {end} that are not ours. Delete the topic at the source to have it written anew, or \
-         leave it out of spec.topics"
+        "the source has records before offset {end} that did not come from this cluster. Delete the topic at the source to \
+         have it written again, or exclude it from spec.topics"
     )
 }

@@ -1,7 +1,7 @@
-//! Which committed offsets of the source are taken over, and which go back to it.
+//! Decides which committed offsets are copied from the source, and which are written back to it.
 //!
-//! What comes from the source has neither a leader epoch nor a topic id. The source's epochs mean nothing here, and a topic
-//! id tells an offset that was committed to this cluster's own coordinator.
+//! An offset copied from the source has neither a leader epoch nor a topic id. The source's leader epochs are
+//! meaningless in this cluster, and a topic id marks an offset as committed locally.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -14,32 +14,33 @@ use milena_coordinators::groups::{
     offsets::{CommittedOffset, FetchedOffset},
 };
 
-/// An offset that stands still is written again after this time. Else it could expire here right after the cut, while it has
-/// members at the source that keep it alive.
+/// Age in milliseconds at which an unchanged offset is written again. Otherwise it could expire locally right
+/// after cutover, although members at the source have kept it alive.
 const RENEWAL_MS: i64 = 12 * 3_600_000;
 
-/// Topic and partition.
+/// A topic name and a partition index.
 pub type Place = (Arc<str>, i32);
-/// The offsets of a group here, before the source was asked.
+/// A group's local committed offsets, read before the request to the source.
 pub type Known = BTreeMap<Place, CommittedOffset>;
-/// The source's answer for all offsets of a group.
+/// All committed offsets of a group, as the source returned them.
 pub type Theirs = BTreeMap<Place, FetchedOffset>;
 
-/// Compares groups with the source's, time after time.
+/// Tracks committed offsets across periodic comparisons with the source.
 #[derive(Debug, Default)]
 pub struct OffsetFollower {
-    /// Records of groups that the source contradicted the last time, and this time.
+    /// Local commits (group id and record offset) that the source rewound or deleted, in the previous
+    /// comparison and in the current one.
     doubted: [HashSet<(String, i64)>; 2],
 }
 
 impl OffsetFollower {
-    /// The next comparison of all groups begins.
+    /// Starts the next comparison of all groups.
     pub fn begin(&mut self) {
         let [last, now] = &mut self.doubted;
         *last = std::mem::take(now);
     }
 
-    /// All that is different at the source. At the cut all of it is taken over.
+    /// Returns the changes that make the local offsets equal to the source's. A cutover applies all of them.
     pub fn differences(known: &Known, theirs: &Theirs, time_of_day_ms: i64) -> Vec<OffsetChange> {
         let change = |place: &Place, value| {
             let replaces = known.get(place).map(|known| known.record_offset);
@@ -68,10 +69,11 @@ impl OffsetFollower {
         changes
     }
 
-    /// Before the cut: keeps of the differences what is safe to go on from if the source is lost now.
+    /// Reduces `changes` to those that are safe if the source is lost now. This applies before cutover.
     ///
-    /// An offset goes no further than the log here (`end`), or records that are written after such a cut would be skipped. It
-    /// goes back only when the source says so twice: a transaction that ended there may not have reached its groups yet.
+    /// An offset is capped at the local log end (`end`). Otherwise consumers would skip records that are
+    /// written after a cutover without the source. An offset moves back only if two consecutive comparisons
+    /// agree, because a transaction that ended at the source may not have reached its groups yet.
     pub fn keep_safe(
         &mut self,
         group_id: &str,
@@ -104,7 +106,8 @@ impl OffsetFollower {
     }
 }
 
-/// For the way back: what was committed here and is different at the source. A mere copy may be older than the source's.
+/// Returns the locally committed offsets that differ from the source's, for failback. Offsets that were only
+/// copied are skipped, because they may be older than the source's.
 pub fn offsets_to_return<'a>(
     known: &'a Known,
     theirs: &'a Theirs,
@@ -145,7 +148,7 @@ mod tests {
         offset.map(|offset| (place(), fetched(offset))).into_iter().collect()
     }
 
-    /// One offset here, and its follower.
+    /// One local offset and its follower.
     #[derive(Default)]
     struct Here {
         known: Known,

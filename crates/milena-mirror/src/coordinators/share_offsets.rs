@@ -28,7 +28,8 @@ pub struct ShareComparison {
 
 impl ShareFollower {
     /// Compares the start offsets. `has_members` refers to the local group, whose offsets can be set only while it is empty.
-    /// `log_end` returns the local end of a partition; a copy never exceeds it, in case the source fails.
+    /// `log_end` returns a partition's local log end offset. Copies are capped at it, in case the source is
+    /// lost.
     pub fn compare(
         &mut self,
         (local, source): (&StartOffsets, &StartOffsets),

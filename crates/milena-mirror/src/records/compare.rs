@@ -1,5 +1,5 @@
-//! Whether the source has the same records as a log here. The bytes may differ: each side compacts for itself, old messages
-//! are stored as batches, and the way back writes batches of its own.
+//! Checks whether the source has the same records as a local log. The bytes may differ, because each cluster
+//! compacts independently, legacy messages are stored as batches, and write-back builds its own batches.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -8,36 +8,37 @@ use milena_records::{Batch, BatchHeader, NO_TIMESTAMP, TimestampType};
 
 use super::Fault;
 
-/// A batch that decompresses to more is not looked into.
+/// Maximum decompressed size of a batch whose records are read, in bytes.
 pub(super) const MAX_DECOMPRESSED: usize = 256 << 20;
 
-/// A partition's log here.
+/// A partition's local log.
 pub trait OwnLog {
-    /// Its first offset.
+    /// Returns the log start offset.
     fn start(&self) -> i64;
 
-    /// The offset behind its last one.
+    /// Returns the log end offset.
     fn end(&self) -> i64;
 
-    /// The batch that holds an offset, or else the next one; empty where there is none.
+    /// Returns the batch that contains `offset`, or else the next batch. The result is empty if there is
+    /// none.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the log cannot be read.
     fn batch_at(&self, offset: i64) -> Result<Bytes, Fault>;
 }
 
-/// What a comparison has found. Of two findings the greater one counts.
+/// The result of a comparison. When results are combined, the greatest one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Likeness {
-    /// No offset has a record on both sides.
+    /// No offset has a record in both logs.
     Unknown,
-    /// Some have, and all of those are the same.
+    /// Some offsets have a record in both logs, and all of those records are equal.
     Same,
-    /// The records at this offset are not.
+    /// The records at this offset differ.
     Differs(i64),
 }
 
-/// Compares a batch of the source with what the log has at its offsets.
+/// Compares a batch from the source with the local records at the same offsets.
 pub(super) fn compare(theirs: &Batch<'_>, log: &dyn OwnLog) -> Result<Likeness, Fault> {
     let mut found = Likeness::Unknown;
     let mut offset = theirs.header.base_offset.max(log.start());
@@ -53,10 +54,11 @@ pub(super) fn compare(theirs: &Batch<'_>, log: &dyn OwnLog) -> Result<Likeness, 
     Ok(found)
 }
 
-/// Whether the log has a client's batch where the source says that it has put it. The source may have lost it since.
+/// Returns whether the log has a proxied batch at the offset that the source acknowledged. The source may
+/// have lost the batch since then.
 ///
 /// # Errors
-/// The log cannot be read.
+/// Fails if the log cannot be read.
 pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn OwnLog) -> Result<bool, Fault> {
     if base_offset < log.start() {
         return Ok(true);
@@ -66,7 +68,7 @@ pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn OwnLog) -> Result
         (batch.base_offset, batch.producer_id, batch.producer_epoch, batch.base_sequence)
     };
     let Ok(ours) = BatchHeader::parse(&log.batch_at(base_offset)?) else { return Ok(false) };
-    // As for any broker, a producer's sequence names its batch.
+    // As in duplicate detection, the producer id, epoch and sequence identify a batch.
     if identity(&ours) == identity(&placed.header) && (ours.has_producer_id() || ours.crc == sent.header.crc)
     {
         return Ok(true);
@@ -82,7 +84,7 @@ fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> Likeness {
     if (a.base_offset, a.crc, a.magic) == (b.base_offset, b.crc, b.magic) {
         return Likeness::Same;
     }
-    // The way back ends what was part of a transaction with markers of its own.
+    // Write-back may replace an aborted record or a marker with a marker of its own producer.
     if b.is_control() && a.is_transactional() && (!a.is_control() || a.producer_id != b.producer_id) {
         return Likeness::Unknown;
     }
@@ -103,13 +105,13 @@ fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> Likeness {
     each.max().unwrap_or(Likeness::Unknown)
 }
 
-/// Offset and digest of each record that can be read.
+/// Returns the offset and digest of each readable record.
 fn digests(batch: &Batch<'_>, with_times: bool) -> Vec<(i64, u64)> {
     let Ok(records) = batch.records(MAX_DECOMPRESSED) else { return Vec::new() };
     let is_control = batch.header.is_control();
     let digests = records.iter().map_while(Result::ok).map(|record| {
         let mut hasher = DefaultHasher::new();
-        // A marker's value is the epoch of its coordinator, which is not kept.
+        // A marker's value holds the coordinator epoch, which mirroring resets.
         let value = record.value.filter(|_| !is_control);
         (is_control, record.key, value, with_times.then_some(record.timestamp)).hash(&mut hasher);
         record.headers.for_each(|header| (header.key, header.value).hash(&mut hasher));

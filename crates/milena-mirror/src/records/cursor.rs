@@ -1,8 +1,9 @@
-//! Where a partition fetches next, and what of an answer is stored.
+//! Decides where a partition fetches next, and which batches of a fetch response are stored.
 //!
-//! Nothing is stored behind records that the source may not have any more. After each break (another leader here or there, a
-//! new connection, an error) the fetch begins at the log's last batch, and goes on only if the source has the same there. That
-//! needs nothing on disk, so it holds across restarts and elections, and for sources without leader epochs or topic ids.
+//! Nothing is appended after records that the source may have lost. After each interruption (a leader change
+//! in either cluster, a new connection, an error), the cursor runs a *check*: it fetches from the last local
+//! batch, and continues only if the source has the same records at those offsets. The check needs no state on
+//! disk, so it works across restarts and elections, and for sources without leader epochs or topic ids.
 
 use std::ops::Range;
 
@@ -13,58 +14,59 @@ use super::{
     compare::{Likeness, compare},
 };
 
-/// Where compaction has left nothing to compare, a check begins so many times as far back.
+/// Factor by which a check extends its range backward if compaction left nothing to compare.
 const STEP_BACK: i64 = 16;
 
-/// What the source says of a partition.
+/// One partition of a fetch response from the source.
 #[derive(Clone, Copy, Debug)]
 pub struct Answer<'a> {
-    /// Its first offset; -1 where it does not say.
+    /// The source's log start offset, or -1 if it does not report one.
     pub start: i64,
-    /// Its high watermark.
+    /// The source's high watermark.
     pub end: i64,
-    /// Batches from the one that holds the offset on; the last one may be cut short.
+    /// Batches, starting with the one that contains the fetch offset. The last batch may be truncated.
     pub records: &'a [u8],
 }
 
-/// What is to be done with the log.
+/// The action to apply to the local log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing.
+    /// Leave the log unchanged.
     Nothing,
     /// Append these batches.
     Store(Taken),
-    /// Empty it, and let it begin at this offset: the source has deleted all before.
+    /// Empty the log and start it at this offset, because the source has deleted all earlier records.
     SkipTo(i64),
-    /// Nothing, and fetch no more.
+    /// Leave the log unchanged and stop fetching.
     Stop(Fault),
 }
 
-/// The batches of an answer that follow the log's end.
+/// The batches of a fetch response that continue the local log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// Where they are in the answer.
+    /// Their byte range in the response.
     pub bytes: Range<usize>,
-    /// The log's end before them.
+    /// The log end offset before the append.
     pub from: i64,
-    /// The greatest timestamp of the last one.
+    /// The maximum timestamp of the last batch.
     pub timestamp: i64,
 }
 
-/// One partition's place in the source's log.
+/// A partition's fetch position in the source's log.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     next: i64,
     check: Option<Check>,
-    /// The source's first offset, as far as is known.
+    /// The highest known log start offset of the source.
     source_start: i64,
-    /// The source's leader epoch of the last batch that was seen.
+    /// The source's leader epoch in the last batch received.
     source_epoch: Option<i32>,
-    /// Whether the source's log may have been replaced unnoticed since the last answer.
+    /// Whether the source's log may have been replaced unnoticed since the last response.
     is_doubted: bool,
-    /// Whether anything was stored since the last check. Until then a doubt starts no other: a slow link would never get on.
+    /// Whether anything was stored since the last check. Until then `is_doubted` starts no new check, because
+    /// a slow connection would never make progress.
     has_moved: bool,
-    /// What an earlier check has found. Only records that are the same take it back.
+    /// The record loss that an earlier check found. Only matching records clear it.
     loss: Option<Fault>,
     /// Whether a topic id shows that the source's topic is still the same.
     has_topic_id: bool,
@@ -77,7 +79,7 @@ struct Check {
 }
 
 impl Cursor {
-    /// Begins with a check. `before`: what has stopped the partition last.
+    /// Creates a cursor that starts with a check. `before` is the fault that last stopped the partition.
     pub fn new(log: &dyn OwnLog, before: Option<&Fault>) -> Cursor {
         let loss = before.filter(|fault| fault.is_loss()).cloned();
         let (is_doubted, has_moved) = (false, false);
@@ -101,22 +103,24 @@ impl Cursor {
         Cursor { has_topic_id, ..self }
     }
 
-    /// The offset to fetch.
+    /// Returns the next offset to fetch.
     pub fn next_offset(&self) -> i64 {
         self.next
     }
 
-    /// Whether the log is known to be the beginning of the source's.
+    /// Returns whether the log is known to be a prefix of the source's.
     pub fn follows(&self) -> bool {
         self.check.is_none()
     }
 
-    /// So much time has passed that a topic without an id may have been deleted, made anew and filled.
+    /// Requests another check. Call this after a pause long enough for a topic without an id to be deleted,
+    /// re-created and refilled.
     pub fn doubt(&mut self) {
         self.is_doubted = true;
     }
 
-    /// Takes the answer to a fetch at [`Cursor::next_offset`]. The step before has been taken.
+    /// Handles the response to a fetch at [`Cursor::next_offset`]. The caller must have applied the previous
+    /// step.
     pub fn on_answer(&mut self, answer: &Answer<'_>, log: &dyn OwnLog) -> Step {
         self.source_start = self.source_start.max(answer.start);
         let step = match self.check {
@@ -126,7 +130,7 @@ impl Cursor {
         step.unwrap_or_else(Step::Stop)
     }
 
-    /// The source has no such offset; its log was `start..end` a moment later.
+    /// Handles `OFFSET_OUT_OF_RANGE`. `start..end` is the source's offset range, read just after the error.
     pub fn on_out_of_range(&mut self, start: i64, end: i64, log: &dyn OwnLog) -> Step {
         self.source_start = start;
         if start <= self.next {
@@ -136,11 +140,12 @@ impl Cursor {
             self.check_last_batch(log);
             return Step::Nothing;
         }
-        // What is here may be the only copy of what the source has lost.
+        // The local log may be the only copy of the records that the source lost.
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
         }
-        // After a break, a source that was wiped and refilled looks like one whose retention was faster.
+        // After an interruption, a source that was wiped and refilled looks like one whose retention overtook
+        // the mirror.
         let had_break = self.check.is_some() || self.is_doubted;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
@@ -171,7 +176,7 @@ impl Cursor {
         for batch in whole_batches(answer.records) {
             let batch = batch.map_err(|error| unreadable(self.next, &error))?;
             let header = &batch.header;
-            // An empty log takes a batch that its start lies in.
+            // An empty log accepts a batch that spans its start offset.
             if header.base_offset >= end || (header.next_offset() > end && log.start() == end) {
                 self.next = end;
                 break;
@@ -190,7 +195,7 @@ impl Cursor {
             compared += batch.bytes.len();
         }
         self.check = Some(check);
-        // A new leader's high watermark may be behind for a moment.
+        // A new leader's high watermark may lag briefly.
         if self.next < end || answer.end < end {
             return Ok(Step::Nothing);
         }
@@ -212,7 +217,7 @@ impl Cursor {
     fn go_on_following(&mut self, answer: &Answer<'_>, log: &dyn OwnLog) -> Result<Step, Fault> {
         let mut has_break = answer.end < self.next || log.end() != self.next;
         if let Some(Ok(Batch { header, .. })) = whole_batches(answer.records).next() {
-            // Old sources fence no fetch: only their batches tell of another leader.
+            // Old sources do not fence fetches by leader epoch, so only their batches reveal a leader change.
             let before = self.source_epoch.replace(header.partition_leader_epoch);
             has_break |= before.is_some_and(|epoch| epoch != header.partition_leader_epoch)
                 || (header.base_offset < self.next && log.start() < log.end())
@@ -225,7 +230,7 @@ impl Cursor {
         self.take(answer.records, 0)
     }
 
-    /// Takes the whole batches from `position` on, by their headers alone.
+    /// Selects the complete batches from byte `position` onward. Reads only their headers.
     fn take(&mut self, records: &[u8], position: usize) -> Result<Step, Fault> {
         let mut taken = Taken { bytes: position..position, from: self.next, timestamp: -1 };
         for batch in whole_batches(records.get(position..).unwrap_or_default()) {

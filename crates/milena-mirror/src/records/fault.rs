@@ -1,168 +1,173 @@
-//! Why a partition does not follow its source, in words that say what to do.
+//! Reasons why a partition cannot follow the source, and the condition messages for them.
 
 use std::collections::BTreeMap;
 
 use milena_crds::mirror::Trouble;
 
-/// A trouble names so many further partitions.
+/// Maximum number of additional partitions that a message names.
 const NAMED: usize = 5;
-/// What helps where the two logs cannot become the same again.
-const CHOOSE: &str = "Nothing is fetched or passed on, and the records here are kept. To follow the source again, delete the \
-                      KafkaTopic here, not through a Kafka client; to go on with what is here, cut without the source";
+/// The remedy for logs that have diverged permanently.
+const DIVERGED_ADVICE: &str = "Mirroring and proxied writes have stopped, and the local records are kept. To mirror the topic \
+    again, delete its KafkaTopic (not through a Kafka client). To continue with the local records, run `milena mirror cutover \
+    --without-source`";
 
-/// What is wrong with a partition.
+/// A problem with a mirrored partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The source, or the partition's leader there, gives no answer.
+    /// The source, or the partition's leader at the source, does not respond.
     Unreachable(String),
-    /// It does not let this client do that.
+    /// The source rejects the mirror's requests.
     Refused(String),
-    /// It has no such partition.
+    /// The partition does not exist at the source.
     Missing,
-    /// It answers, and gives no records from this offset on, though it has some.
+    /// The source responds but returns no records, although it has more.
     Withheld {
-        /// The log's end.
+        /// The local log end offset.
         offset: i64,
     },
-    /// It is another cluster than before.
+    /// The source's cluster id has changed.
     OtherCluster {
-        /// Its id then.
+        /// The previous cluster id.
         before: String,
-        /// And now.
+        /// The current cluster id.
         now: String,
     },
-    /// The topic there has another id than before.
+    /// The topic's id at the source has changed.
     OtherTopic,
-    /// It has another record than the log.
+    /// The source has a different record than the local log.
     Differs {
-        /// At this offset, and perhaps before it.
+        /// The offset of that record. Earlier records may differ too.
         offset: i64,
     },
-    /// It ends before the log does.
+    /// The source's log ends before the local log does.
     Shorter {
-        /// Its end.
+        /// The source's log end offset.
         there: i64,
-        /// The log's.
+        /// The local log end offset.
         here: i64,
     },
-    /// It starts after the log ends, and no topic id shows that it is still the same topic.
+    /// The source's log starts after the local log ends, and no topic id shows that it is still the same
+    /// topic.
     Disjoint {
         /// The source's log start offset.
         there: i64,
-        /// The log end offset here.
+        /// The local log end offset.
         here: i64,
     },
-    /// It has deleted records before they were fetched. The partition goes on.
+    /// The source deleted records before they were fetched. Mirroring continues.
     Missed {
-        /// The first of them.
+        /// The first missed offset.
         from: i64,
-        /// The source's start.
+        /// The source's log start offset.
         to: i64,
     },
-    /// It has compacted the end of a transaction away before that was fetched.
+    /// The source compacted away a transaction marker before it was fetched.
     Undecided {
-        /// Where the transaction begins.
+        /// The first offset of the transaction.
         offset: i64,
     },
-    /// It sends what is no batch.
+    /// The source returns corrupt batches.
     Unreadable {
-        /// Where.
+        /// The first offset that cannot be read.
         offset: i64,
-        /// What is wrong.
+        /// The decoding error.
         reason: String,
     },
-    /// The log here cannot be used.
+    /// The local log cannot be read or written.
     Storage(String),
-    /// A client writes to it while the cut is prepared.
+    /// A client writes directly to the source during a cutover round.
     WrittenBeforeCut,
-    /// It has ended a transaction during the cutover, without a request from this cluster.
+    /// The source ended a transaction during the cutover, without a request from this cluster.
     EndedDuringCutover,
-    /// A client has written to it after the cut.
+    /// A client wrote to the source after the cutover.
     WrittenAfterCut {
-        /// From this offset on.
+        /// The first offset that it wrote.
         offset: i64,
     },
 }
 
 impl Fault {
-    /// Whether the log holds records that the source has lost.
+    /// Returns whether the local log has records that the source lost.
     pub fn is_loss(&self) -> bool {
         matches!(self, Fault::Differs { .. } | Fault::Shorter { .. } | Fault::Disjoint { .. })
     }
 
-    /// Whether it comes with any restart of a broker of the source, and is no news unless it lasts.
+    /// Returns whether the fault is normal while a source broker restarts, and so is reported only if it
+    /// persists.
     pub fn may_pass(&self) -> bool {
         matches!(self, Fault::Unreachable(_) | Fault::Missing)
     }
 
-    /// Reason and message of a condition.
+    /// Returns the reason and the message of the condition.
     pub fn words(&self) -> (&'static str, String) {
         match self {
             Fault::Unreachable(reason) => {
-                ("SourceUnreachable", format!("{reason}. Look at the source, and at spec.source"))
+                ("SourceUnreachable", format!("{reason}. Check the source cluster and spec.source"))
             }
             Fault::Refused(reason) => (
                 "SourceRefuses",
-                format!("{reason}. Look at the mirror's login, which needs Read and Describe on the topic there"),
+                format!("{reason}. Check the mirror's credentials. Its principal needs Read and Describe on the topic at the source"),
             ),
             Fault::Missing => (
                 "TopicMissing",
-                "the source has no such partition. If it is gone for good, delete the KafkaTopic here".to_owned(),
+                "the partition does not exist at the source. If it was deleted permanently, delete the KafkaTopic".to_owned(),
             ),
             Fault::Withheld { offset } => (
                 "SourceSlow",
-                format!("the source has records from offset {offset} on and gives none. Look at its quotas and its log"),
+                format!("the source has records from offset {offset} onward but returns none. Check its quotas and broker logs"),
             ),
             Fault::OtherCluster { before, now } => (
                 "SourceMadeAnew",
-                format!("the source is the cluster {now}, and was {before}: look at spec.source. {CHOOSE}"),
+                format!("the source's cluster id changed from {before} to {now}: check spec.source. {DIVERGED_ADVICE}"),
             ),
             Fault::OtherTopic => {
-                ("TopicMadeAnew", format!("the topic was deleted at the source and made anew. {CHOOSE}"))
+                ("TopicMadeAnew", format!("the topic was deleted and re-created at the source. {DIVERGED_ADVICE}"))
             }
             Fault::Differs { offset } => (
                 "SourceLostRecords",
                 format!(
-                    "the source has another record at offset {offset}: it has lost records, or the topic was made anew. {CHOOSE}"
+                    "the source has a different record at offset {offset}: it lost records, or the topic was re-created. \
+                     {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Shorter { there, here } => (
                 "SourceLostRecords",
                 format!(
-                    "the source ends at offset {there}, and had reached {here}: it has lost records, or the topic was made anew. {CHOOSE}"
+                    "the source's log ends at offset {there}, but the local log ends at {here}: the source lost records, or the \
+                     topic was re-created. {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Disjoint { there, here } => (
                 "SourceLostRecords",
                 format!(
-                    "the source starts at offset {there}, and the log here ends at {here}. The source has no topic ids, so the \
-                     mirror cannot tell retention from a topic that was wiped and refilled. {CHOOSE}"
+                    "the source's log starts at offset {there}, but the local log ends at {here}. The source has no topic ids, so the \
+                     mirror cannot tell retention from a topic that was wiped and refilled. {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Missed { from, to } => (
                 "RecordsMissed",
                 format!(
-                    "the source deleted offsets {from} to {} before they were fetched; the log goes on at {to}, as it does there. \
-                     Raise the retention there, or spec.bytesPerSecond",
+                    "the source deleted offsets {from} to {} before they were mirrored, so the local log continues at offset {to}. \
+                     Increase the retention at the source, or spec.bytesPerSecond",
                     to.saturating_sub(1)
                 ),
             ),
             Fault::Undecided { offset } => (
                 "TransactionUndecided",
                 format!(
-                    "the source compacted the end of the transaction at offset {offset} away before it was fetched, and \
-                     read_committed consumers wait there. Delete the KafkaTopic here: it is then copied anew"
+                    "the source compacted away the marker of the transaction at offset {offset} before it was mirrored, so \
+                     read_committed consumers are blocked at that offset. Delete the KafkaTopic to mirror the topic again"
                 ),
             ),
             Fault::Unreadable { offset, reason } => (
                 "SourceCorrupt",
-                format!("the records from offset {offset} on cannot be read: {reason}. Look at that log at the source"),
+                format!("cannot read the source's records from offset {offset} onward: {reason}. Check the partition's log at the source"),
             ),
-            Fault::Storage(reason) => ("CannotStore", format!("{reason}. Look at the disk of its leader here")),
+            Fault::Storage(reason) => ("CannotStore", format!("{reason}. Check the disk of the partition's leader in this cluster")),
             Fault::WrittenBeforeCut => (
                 "SourceStillWritten",
-                "a client that is not connected here writes to the source, and the cut would lose its records. Give it the \
-                 address of this cluster, or stop it"
+                "a client writes directly to the source, and a cutover would lose its records. Point the client at this \
+                 cluster, or stop it"
                     .to_owned(),
             ),
             Fault::EndedDuringCutover => (
@@ -174,15 +179,15 @@ impl Fault {
             Fault::WrittenAfterCut { offset } => (
                 "SourceStillWritten",
                 format!(
-                    "the source has records from offset {offset} on that are not here. Give their producer the address of this \
-                     cluster, and write them again"
+                    "the source has records from offset {offset} onward that were written after the cutover and are missing in \
+                     this cluster. Point their producer at this cluster, and produce them again"
                 ),
             ),
         }
     }
 }
 
-/// The faults of many partitions, as one trouble for each reason.
+/// The faults of many partitions, aggregated into one [`Trouble`] per reason.
 #[derive(Debug, Default)]
 pub struct Faults(BTreeMap<&'static str, Gathered>);
 
@@ -195,7 +200,7 @@ struct Gathered {
 }
 
 impl Faults {
-    /// Notes the fault of a partition.
+    /// Records a partition's fault.
     pub fn add(&mut self, topic: &str, index: i32, fault: &Fault) {
         let (reason, text) = fault.words();
         if let Some(gathered) = self.0.get_mut(reason) {
@@ -208,14 +213,14 @@ impl Faults {
         self.0.insert(reason, Gathered { message, stops_cut, others: Vec::new(), count: 0 });
     }
 
-    /// What people are told.
+    /// Returns one trouble per reason, for the mirror's status.
     pub fn troubles(&self) -> Vec<Trouble> {
         let trouble = |(reason, gathered): (&&str, &Gathered)| {
             let Gathered { message, others, .. } = gathered;
             let message = match (others.join(", "), gathered.count - others.len()) {
                 (named, _) if named.is_empty() => message.clone(),
-                (named, 0) => format!("{message}. Likewise {named}"),
-                (named, more) => format!("{message}. Likewise {named} and {more} more"),
+                (named, 0) => format!("{message}. Also affected: {named}"),
+                (named, more) => format!("{message}. Also affected: {named} and {more} more"),
             };
             Trouble { reason: (*reason).to_owned(), message, stops_cut: gathered.stops_cut }
         };

@@ -1,30 +1,32 @@
-//! How far a partition is behind its source. Times are milliseconds of a clock that nobody sets.
+//! Tracks how far a partition lags behind the source. Times are milliseconds on a monotonic clock.
 
 use milena_crds::mirror::Lag;
 
-/// What the source had when, and how far the log has come.
+/// Tracks a partition's lag, in records and in time.
 #[derive(Clone, Copy, Debug)]
 pub struct LagClock {
     position: i64,
-    /// None until the source has answered.
+    /// The source's high watermark, or `None` until the source has responded.
     source_end: Option<i64>,
-    /// The log has all that the source had then. Until that is known: when its newest record was made.
+    /// The last time at which the source had no record that the local log lacks now. While `is_estimate` is
+    /// set, it is derived from the timestamp of the newest record.
     had_all_at: i64,
     is_estimate: bool,
-    /// An end of the source that the log has not reached yet, and when that was heard.
+    /// A source end offset that the local log has yet to reach, and the time at which it was reported.
     goal: (i64, i64),
     moved_at: i64,
 }
 
 impl LagClock {
-    /// For a log that ends at `position`.
+    /// Creates a clock for a log that ends at `position`.
     pub fn new(position: i64, now: i64) -> LagClock {
         let goal = (i64::MAX, now);
         LagClock { position, source_end: None, had_all_at: now, is_estimate: true, goal, moved_at: now }
     }
 
-    /// The source ends at `source_end`, and the log at `position`. `heard_before`: the source's last answer that left this
-    /// partition as it was. `record_age`: of the newest record that came.
+    /// Records a fetch response. `position` is the local log end offset, and `source_end` is the source's.
+    /// `heard_before` is the time of the last response that left this partition unchanged. `record_age` is
+    /// the age of the newest record received.
     pub fn on_answer(
         &mut self,
         position: i64,
@@ -57,7 +59,7 @@ impl LagClock {
         (self.had_all_at, self.is_estimate, self.goal) = (at, false, (source_end, now));
     }
 
-    /// The source, which was heard last at `heard`, is not listened to any more.
+    /// Records that fetching was interrupted. `heard` is the time of the source's last response.
     pub fn on_break(&mut self, heard: i64) {
         self.had_all_at = self.had_all_at(Some(heard));
     }
@@ -72,7 +74,7 @@ impl LagClock {
         (!self.is_estimate).then(|| self.had_all_at(heard))
     }
 
-    /// The source's high watermark, if it was heard.
+    /// Returns the source's high watermark, if it is known.
     pub fn source_end(&self) -> Option<i64> {
         self.source_end
     }
@@ -81,17 +83,18 @@ impl LagClock {
         self.source_end.map_or(0, |end| end.saturating_sub(self.position).max(0))
     }
 
-    /// `heard`: the source's last answer, where the partition follows it; an idle partition is not named in answers.
+    /// Returns the lag. `heard` is the time of the source's last response, if the partition is following. The
+    /// caller must supply it because fetch responses omit idle partitions.
     pub fn lag(&self, heard: Option<i64>, now: i64) -> Lag {
         Lag { records: self.records(), seconds: now.saturating_sub(self.had_all_at(heard)).max(0) / 1000 }
     }
 
-    /// Whether the log is known to have had all within so many seconds.
+    /// Returns whether the lag is measured, not estimated, and is less than `seconds`.
     pub fn is_within(&self, seconds: i64, heard: i64, now: i64) -> bool {
         !self.is_estimate && self.lag(Some(heard), now).seconds < seconds
     }
 
-    /// Since when the log is behind without getting on.
+    /// Returns the time of the last progress, or `None` if the log is caught up.
     pub fn stuck_since(&self) -> Option<i64> {
         (self.records() > 0).then_some(self.moved_at)
     }
@@ -112,7 +115,7 @@ mod tests {
         clock.on_answer(10, 100, Some(3_600_000), 0, 1_000);
         assert_eq!(lag(&clock, Some(1_000), 1_000), (90, 3_600));
         assert!(!clock.is_within(i64::MAX, 1_000, 1_000));
-        // Whatever timestamps say, it has all that the source had at the first answer.
+        // Regardless of timestamps, the log now has every record that the source had at the first response.
         clock.on_answer(100, 120, Some(3_600_000), 4_000, 5_000);
         assert_eq!(lag(&clock, Some(5_000), 5_000), (20, 4));
         assert!(clock.is_within(10, 5_000, 5_000));

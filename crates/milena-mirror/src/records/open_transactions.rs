@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use milena_coordinators::transactions::{Placeholder, PlaceholderKind, Producer, State, Topics};
 
-/// A transaction that is not complete, as its coordinator describes it.
+/// An incomplete transaction, as its coordinator describes it.
 #[derive(Clone, Debug)]
 pub struct OpenTransaction {
     /// The transactional id.
@@ -70,13 +70,14 @@ pub enum Blocker {
     EndedAtSource(String),
 }
 
-/// Checks one partition. Returns the transactions that are open in it at the source, or the reasons against a cutover.
+/// Checks one partition. Returns a placeholder for each transaction that is open in it at the source.
 ///
-/// `log` must be read before the coordinators are asked. `source` is None if the source was not asked, or is too old to list
-/// transactions. The epochs in the log then still reveal a timeout or a fenced producer.
+/// `log` must be read before the coordinators are queried. `source` is `None` if the source was not queried,
+/// or is too old to list transactions. The epochs in the log then still reveal a timeout or a fenced
+/// producer.
 ///
 /// # Errors
-/// Some transactions cannot be carried.
+/// Returns the transactions that cannot be carried.
 pub fn check_transactions(
     log: &[LogProducer],
     here: &[&OpenTransaction],

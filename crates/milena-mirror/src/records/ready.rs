@@ -1,4 +1,4 @@
-//! When a partition is ready for the cut, and whether anybody writes to the source past this cluster.
+//! Decides when a partition is ready for cutover, and detects clients that write directly to the source.
 
 use milena_records::{BatchHeader, Batches};
 
@@ -7,21 +7,22 @@ use super::{
     compare::{Likeness, compare},
 };
 
-/// A partition that a client of the source has written to is not ready for so many milliseconds: if that client still runs,
-/// it will write again, and the cut would lose that.
+/// Time in milliseconds after a direct write to the source during which a partition is not ready. If that
+/// client is still running, it will write again, and a cutover would lose those records.
 const QUIET_MS: i64 = 500;
 
-/// What tells a batch that was passed on when it comes back, whatever the source does to its codec and timestamps.
+/// Identifies a proxied batch when it is fetched back, even if the source changed its compression or
+/// timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(i64, i32, i32);
 
 impl Fingerprint {
-    /// Of that batch.
+    /// Returns the fingerprint of a batch.
     pub fn of(batch: &BatchHeader) -> Fingerprint {
         Fingerprint(batch.producer_id, batch.base_sequence, batch.record_count)
     }
 
-    /// The offset behind the last data batch that is none of `passed_on`.
+    /// Returns the end offset of the last data batch in `records` that this broker did not proxy.
     pub fn end_of_others(records: &[u8], passed_on: &[Fingerprint]) -> Option<i64> {
         let headers = Batches::new(records).map_while(Result::ok).map(|batch| batch.header);
         let others =
@@ -30,19 +31,21 @@ impl Fingerprint {
     }
 }
 
-/// What was seen of a partition at the source after the cut.
+/// The progress of the search for writes to a source partition after cutover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sighting {
-    /// Nothing yet, for this broker has started since the cut. The batch that holds this offset tells.
+    /// Nothing is known yet, because this broker started after the cutover. The batch at this offset is
+    /// compared next.
     Unknown(i64),
-    /// Below this offset it has nothing that is missing here.
+    /// Below this offset, the source has no record that is missing locally.
     SameBelow(i64),
-    /// A client has written to it from this offset on.
+    /// A client wrote to the source, starting at this offset.
     Written(i64),
 }
 
 impl Sighting {
-    /// Before the first look at a source that ends at `source_end`.
+    /// Returns the initial state for a source that ends at `source_end`. `cut_at` is the log end offset at
+    /// cutover, if it is known.
     pub fn first(cut_at: Option<i64>, source_end: i64) -> Sighting {
         match cut_at {
             Some(end) => Sighting::SameBelow(end),
@@ -51,7 +54,7 @@ impl Sighting {
         }
     }
 
-    /// From where on records have to be looked at.
+    /// Returns the offset to fetch next, or `None` if there is nothing to check.
     pub fn to_fetch(self, source_end: i64) -> Option<i64> {
         match self {
             Sighting::Unknown(offset) | Sighting::SameBelow(offset) => {
@@ -61,7 +64,8 @@ impl Sighting {
         }
     }
 
-    /// Looks at them. Markers may come late and lose nothing; and a source that follows this cluster has the same records.
+    /// Checks fetched batches. Late markers are not writes, because they lose no data. Neither are records
+    /// that the local log has too, as when the source mirrors this cluster.
     pub fn on_records(&mut self, records: &[u8], log: &dyn OwnLog) {
         for batch in Batches::new(records).map_while(Result::ok) {
             let header = &batch.header;
@@ -82,34 +86,36 @@ impl Sighting {
     }
 }
 
-/// What is known of a partition that follows its source, while nothing is passed on.
+/// The end offsets of a mirrored partition while writes are held for a cutover.
 #[derive(Clone, Copy, Debug)]
 pub struct Ends {
-    /// The source's end, asked after the last request that was passed on had its answer.
+    /// The source's end offset, requested after it responded to the last proxied request.
     pub asked: i64,
-    /// The source's end at the last fetch.
+    /// The source's end offset in the last fetch response.
     pub fetched: i64,
-    /// The log's end.
+    /// The local log end offset.
     pub log: i64,
-    /// Below this the log is committed, and every open transaction can be carried across the cutover.
+    /// The offset below which the log is committed and every open transaction can be carried across the
+    /// cutover.
     pub stable: i64,
-    /// Where the last batch ends that did not come through this broker, and how many milliseconds ago it was stored.
+    /// The end offset of the last batch that this broker did not proxy, and the time since it was stored, in
+    /// milliseconds.
     pub of_others: Option<(i64, i64)>,
 }
 
-/// Whether the cut may come.
+/// Whether a partition is ready for cutover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// It loses nothing.
+    /// A cutover would lose no record.
     Ready,
-    /// Not yet.
+    /// The partition is not ready yet.
     Waits,
-    /// A client that is not connected here writes to the source.
+    /// A client writes directly to the source.
     Written,
 }
 
 impl Ends {
-    /// What follows for the cut.
+    /// Returns whether the partition is ready for cutover.
     pub fn readiness(&self) -> Readiness {
         match self.of_others {
             Some((end, _)) if end > self.asked => Readiness::Written,
@@ -133,7 +139,7 @@ mod tests {
             (Ends { fetched: 11, ..ready }, Readiness::Waits),
             (Ends { stable: 9, ..ready }, Readiness::Waits),
             (Ends { of_others: Some((10, 0)), ..ready }, Readiness::Waits),
-            // A marker that came late.
+            // A marker arrived late.
             (Ends { fetched: 11, log: 11, stable: 11, ..ready }, Readiness::Ready),
             (
                 Ends { fetched: 11, log: 11, stable: 11, of_others: Some((11, 0)), ..ready },

@@ -1,4 +1,5 @@
-//! From the source's batches to those that are stored. All stays as it is, but for epochs that mean nothing here.
+//! Converts the source's batches for the local log. Only the leader and coordinator epochs and legacy message
+//! formats change.
 
 use milena_records::{Batch, BatchBuilder, Batches, HEAD_LEN, RecordsError, TimestampType, head_with};
 
@@ -6,16 +7,17 @@ use super::compare::MAX_DECOMPRESSED;
 
 /// A marker's value: version 0, coordinator epoch 0.
 const MARKER_VALUE: [u8; 6] = [0; 6];
-/// Old messages without compression are gathered in batches of about so many bytes.
+/// Approximate size in bytes of the batches into which uncompressed legacy messages are combined.
 const GATHERED_BYTES: usize = 16 << 10;
 
-/// Puts whole batches of the source into `out`, with this cluster's leader epoch.
+/// Replaces the contents of `out` with the source's batches, stamped with this cluster's leader epoch.
 ///
-/// Markers get the coordinator epoch 0: the source's would fence the coordinators here after the cut. Messages from before
-/// Kafka 0.11 become batches, for they have no place for the leader epoch that followers go by.
+/// Markers get coordinator epoch 0, because the source's epoch would fence the local coordinators after
+/// cutover. Messages from before Kafka 0.11 are converted to batches, because they have no field for the
+/// leader epoch that followers rely on.
 ///
 /// # Errors
-/// A batch cannot be read.
+/// Fails if a batch cannot be read.
 pub fn rewrite(records: &[u8], leader_epoch: i32, out: &mut Vec<u8>) -> Result<(), RecordsError> {
     out.clear();
     out.reserve(records.len());
@@ -35,7 +37,7 @@ pub fn rewrite(records: &[u8], leader_epoch: i32, out: &mut Vec<u8>) -> Result<(
 struct Writer<'a> {
     out: &'a mut Vec<u8>,
     leader_epoch: i32,
-    /// Messages, and the offset of the first one.
+    /// The legacy messages that are being combined into a batch, and the offset of the first.
     gathered: Option<(BatchBuilder, i64)>,
 }
 
@@ -52,7 +54,7 @@ impl Writer<'_> {
     }
 
     fn control(&mut self, batch: &Batch<'_>) -> Result<(), RecordsError> {
-        // What gets a new checksum must have had the right one.
+        // Verify the CRC before it is recomputed, so that corruption is not hidden.
         batch.verify_crc()?;
         let records = batch.records(MAX_DECOMPRESSED)?;
         let marker = records.iter().next().transpose()?.filter(|record| {

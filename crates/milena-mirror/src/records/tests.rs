@@ -1,4 +1,4 @@
-//! A cursor between a source that does all that Kafka does to its logs, and a log here.
+//! Tests a cursor against a source log that undergoes elections, truncation, retention and compaction.
 
 use bytes::Bytes;
 use milena_records::{Batch, BatchBuilder, Batches, Compression, MessageFormat, down_convert};
@@ -7,7 +7,7 @@ use super::*;
 
 const OWN_EPOCH: i32 = 3;
 
-/// A log of either side.
+/// A local log or a source log.
 #[derive(Clone, Default)]
 struct Log {
     start: i64,
@@ -53,7 +53,7 @@ impl Log {
         self.append(&batch.build().unwrap());
     }
 
-    /// Offsets and values.
+    /// Returns the offset and value of each record.
     fn records(&self) -> Vec<(i64, Vec<u8>)> {
         let mut all = Vec::new();
         for batch in &self.batches {
@@ -66,7 +66,8 @@ impl Log {
         all
     }
 
-    /// One fetch of so many batches, and the beginning of another. Answers what has stopped it.
+    /// Fetches up to `batches` batches and a truncated one. Returns the fault that stopped the cursor, if
+    /// any.
     fn fetch(&mut self, cursor: &mut Cursor, source: &Log, batches: usize) -> Option<Fault> {
         let mut records = Vec::new();
         let step = if (source.start..=source.end).contains(&cursor.next_offset()) {
@@ -94,7 +95,7 @@ impl Log {
         None
     }
 
-    /// Follows from a new beginning until nothing changes any more.
+    /// Fetches with a new cursor until it makes no more progress. Returns whether the log follows the source.
     fn catch_up(&mut self, source: &Log, before: Option<&Fault>) -> Result<bool, Fault> {
         let mut cursor = Cursor::new(self, before);
         loop {
@@ -116,7 +117,8 @@ impl Dice {
     }
 }
 
-/// The source fences no fetch, as Kafka 1.1: an election shows in its batches alone.
+/// Runs one simulation. Like Kafka 1.1, the source does not fence fetches, so only its batches reveal an
+/// election.
 fn simulate(seed: u64) -> bool {
     let (mut dice, mut source, mut here) = (Dice(seed), Log::default(), Log::default());
     let (mut epoch, mut value, mut has_lost, mut stopped) = (0, 0, false, None);
@@ -138,7 +140,7 @@ fn simulate(seed: u64) -> bool {
                 }
             }
             17 => source.start = source.end.min(source.start + i64::try_from(dice.below(12)).unwrap()),
-            // Compaction takes the evidence of a loss with it, so a run has one or the other.
+            // Compaction can remove the evidence of a truncation, so a run has only one of the two.
             18 | 19 if !seed.is_multiple_of(2) && source.batches.len() > 1 => {
                 source.batches.remove(dice.below(source.batches.len() - 1));
             }
@@ -169,14 +171,14 @@ fn simulate(seed: u64) -> bool {
 fn assert_is_prefix(here: &Log, source: &Log, seed: u64) {
     let ours = here.records();
     for record in source.records().iter().filter(|(offset, _)| (here.start..here.end).contains(offset)) {
-        assert!(ours.binary_search(record).is_ok(), "seed {seed}: the log went on without {record:?}");
+        assert!(ours.binary_search(record).is_ok(), "seed {seed}: the log advanced without {record:?}");
     }
 }
 
 #[test]
 fn a_log_goes_on_only_as_the_beginning_of_the_sources() {
     let followed = (0..120).filter(|seed| simulate(*seed)).count();
-    assert!((61..120).contains(&followed), "some are stopped by a loss, and most are not: {followed}");
+    assert!((61..120).contains(&followed), "record loss must stop some runs, but not most: {followed}");
 }
 
 fn log_of(values: std::ops::Range<u64>) -> Log {
@@ -191,7 +193,7 @@ fn a_topic_that_is_made_anew_is_noticed_without_ids() {
     assert_eq!(here.catch_up(&log_of(10..12), None), Err(Fault::Shorter { there: 2, here: 5 }));
     assert_eq!(here.catch_up(&log_of(10..14), None), Ok(false), "it waits for the high watermark");
     assert_eq!(here.catch_up(&log_of(10..30), None), Err(Fault::Differs { offset: 4 }));
-    assert_eq!(here.catch_up(&log_of(0..9), Some(&Fault::Differs { offset: 4 })), Ok(true), "put back");
+    assert_eq!(here.catch_up(&log_of(0..9), Some(&Fault::Differs { offset: 4 })), Ok(true), "records restored");
 
     let mut cursor = Cursor::new(&here, None);
     assert_eq!(here.fetch(&mut cursor, &log_of(0..10), 9), None);
@@ -239,7 +241,7 @@ fn without_a_topic_id_a_gap_after_a_break_keeps_the_log() {
     assert_eq!(here.fetch(&mut doubted, &refilled, 9), stopped);
     assert_eq!(here.records().len(), 5);
 
-    assert_eq!((here.fetch(&mut cursor, &refilled, 9), here.start), (None, 8), "no break");
+    assert_eq!((here.fetch(&mut cursor, &refilled, 9), here.start), (None, 8), "no interruption");
     let mut empty = Log::default();
     let mut cursor = Cursor::new(&empty, None).with_topic_id(false);
     assert_eq!((empty.fetch(&mut cursor, &refilled, 9), empty.start), (None, 8), "nothing to keep");
@@ -258,7 +260,7 @@ fn old_messages_keep_offsets_and_times() {
         assert_eq!(here.records(), source.records());
         let last = parse(here.batches.last().unwrap()).header;
         assert_eq!((last.magic, last.partition_leader_epoch, last.max_timestamp), (2, OWN_EPOCH, 102));
-        assert_eq!(here.catch_up(&source, Some(&Fault::Differs { offset: 0 })), Ok(true), "and are the same");
+        assert_eq!(here.catch_up(&source, Some(&Fault::Differs { offset: 0 })), Ok(true), "the records match");
     }
 }
 
@@ -307,7 +309,7 @@ fn late_markers_are_no_writes() {
         Sighting::Written(5),
         "after a restart"
     );
-    assert_eq!(look(Sighting::first(Some(5), 6), &data, log_of(0..9)), Sighting::SameBelow(6), "it follows");
+    assert_eq!(look(Sighting::first(Some(5), 6), &data, log_of(0..9)), Sighting::SameBelow(6), "same records");
     assert_eq!(Fingerprint::end_of_others(&both, &[]), Some(6));
     assert_eq!(Fingerprint::end_of_others(&both, &[Fingerprint::of(&parse(&data).header)]), None);
 }

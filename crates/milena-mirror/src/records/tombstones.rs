@@ -2,7 +2,8 @@
 
 use milena_records::Batches;
 
-/// Returns the first offset of the first range that lacks records, in batches that continue a log ending at `log_end`.
+/// Returns the offset at or after which records are first missing, in batches that continue a log ending at
+/// `log_end`.
 #[must_use]
 pub fn first_gap(records: &[u8], log_end: i64) -> Option<i64> {
     let mut expected = log_end;

@@ -1,4 +1,5 @@
-//! Whether a topic that exists here may follow the source's topic of its name: only where no record of it is lost by that.
+//! Decides whether a mirror may *claim* an existing local topic, that is, make it follow the source's topic
+//! of the same name. A claim is allowed only if it loses no local record.
 
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::mirror::{MirrorPlan, Trouble};
@@ -6,19 +7,19 @@ use milena_crds::mirror::{MirrorPlan, Trouble};
 use super::{SourceTopic, active_mirror, is_taken_by, stays_local, stopping};
 use crate::way_back::Likeness;
 
-/// One partition, here and at the source.
+/// The ends of one partition's local log and source log.
 #[derive(Clone, Copy, Debug)]
 pub struct Logs {
-    /// Where it ends here.
+    /// The local log end offset.
     pub our_end: i64,
-    /// Where it ends there.
+    /// The source's log end offset.
     pub their_end: i64,
-    /// Of the last records before the lower of the two.
+    /// The result of comparing the last records before the lower of the two offsets.
     pub likeness: Likeness,
 }
 
 impl Logs {
-    /// Returns whether nothing contradicts that the log here is a prefix of the source's.
+    /// Returns whether the local log may be a prefix of the source's.
     #[must_use]
     pub fn may_be_prefix(&self) -> bool {
         self.our_end <= self.their_end && self.likeness != Likeness::Different
@@ -30,7 +31,7 @@ impl Logs {
 pub struct Comparison {
     /// The log end offsets, and whether the last common records are equal.
     pub logs: Logs,
-    /// The log start offset here.
+    /// The local log start offset.
     pub our_start: i64,
     /// The log start offset at the source.
     pub their_start: i64,
@@ -54,7 +55,7 @@ pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
 /// Checks that following the source drops no record of a topic. `comparisons` is in partition order.
 ///
 /// # Errors
-/// Why the topic stays local, and what to do.
+/// Returns a trouble that explains why the topic stays local and what to do.
 pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), Trouble> {
     let indexed = || (0..).zip(comparisons);
     let logs: Vec<Logs> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
@@ -81,7 +82,7 @@ pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &
     (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
 }
 
-/// A mirrored log that the source's retention has emptied counts as one that never had a record.
+/// Treats a mirrored log that the source's retention has emptied as one that never had a record.
 fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> Logs {
     let logs = found.logs;
     let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();
@@ -92,37 +93,37 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
     topic.partition(index).is_some_and(|state| state.mirror.is_some())
 }
 
-/// Judges by the logs of all partitions that both have.
+/// Checks a claim against the logs of the partitions that exist in both clusters.
 ///
 /// # Errors
-/// Why the topic is left alone, and what to do.
+/// Returns a trouble that explains why the topic stays local and what to do.
 pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[Logs]) -> Result<(), Trouble> {
     let name = &here.name;
-    let advice = format!("it is left alone. Delete it here to mirror it, or add \"!{name}\" to spec.topics");
+    let advice = format!("The topic stays local. Delete it here to mirror it, or add \"!{name}\" to spec.topics");
     let is_empty = logs.iter().all(|logs| logs.our_end == 0);
     let is_related = there.id == Some(here.source_id())
         || there.id == Some(here.id)
         || logs.iter().any(|logs| logs.likeness == Likeness::Same);
     if !is_empty && !is_related {
-        let message = format!("topic {name} exists here with records that are not the source's: {advice}");
+        let message = format!("topic {name} already exists here with records that did not come from the source. {advice}");
         return Err(stopping("TopicExists", message));
     }
     for (index, Logs { our_end, their_end, likeness }) in logs.iter().enumerate() {
         let only_here = match likeness {
-            Likeness::Different => format!("its last records before offset {}", our_end.min(their_end)),
+            Likeness::Different => format!("the last records before offset {}", our_end.min(their_end)),
             _ if our_end > their_end => format!("offsets {their_end} to {}", our_end - 1),
             _ => continue,
         };
         let message = format!(
-            "partition {index} of topic {name} has records that the source lacks, {only_here}. Read what you need of \
-             them; until then {advice}"
+            "partition {index} of topic {name} has records that the source lacks ({only_here}), so save any that you need. \
+             {advice}"
         );
         return Err(stopping("RecordsOnlyHere", message));
     }
     if here.partition_count() > there.partitions() {
         let (ours, theirs) = (here.partition_count(), there.partitions());
         let message =
-            format!("topic {name} exists here with {ours} partitions, and the source has {theirs}: {advice}");
+            format!("topic {name} already exists here with {ours} partitions, but the source has {theirs}. {advice}");
         return Err(stopping("TopicExists", message));
     }
     Ok(())

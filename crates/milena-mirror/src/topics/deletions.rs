@@ -1,4 +1,5 @@
-//! When a topic that the source no longer lists is soft-deleted here, and when the mirror stops instead.
+//! Decides when a topic that the source no longer lists is soft-deleted locally, and when the mirror stops
+//! instead.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -15,21 +16,22 @@ use uuid::Uuid;
 
 use super::{Listing, first_few, stopping};
 
-/// The source has to say twice that a topic is gone, so long apart.
+/// Minimum time between the two reports from the source that confirm a deletion.
 const SECOND_LOOK: Duration = Duration::from_secs(1);
-/// The same if it lists no topic at all: a broker with ZooKeeper that has just started knows brokers before it knows topics.
+/// The same delay if the source lists no topics at all. A ZooKeeper-mode broker that has just started learns
+/// about brokers before it learns about topics.
 const SECOND_LOOK_AT_NOTHING: Duration = Duration::from_secs(5);
 
-/// What the source's brokers say of a topic when each is asked for it by name.
+/// The state of a topic at the source, according to a Metadata request for it to every source broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// All say that it is unknown.
+    /// All brokers report the topic as unknown.
     Deleted,
-    /// All say that it is unknown or another topic, and some the latter.
+    /// At least one broker reports a different topic id, and the others report the topic as unknown.
     MadeAnew,
-    /// The login may not see it.
+    /// The mirror's principal is not authorized to describe the topic.
     Hidden,
-    /// One still has it, does not answer, or is another cluster's.
+    /// A broker still has the topic, does not respond, or belongs to a different cluster.
     Unclear,
 }
 
@@ -39,12 +41,13 @@ impl Fate {
     }
 }
 
-/// Judges by the answer of every broker of the source; none stands for one that gave none.
+/// Returns a topic's state, given one response per source broker. `None` stands for a broker that did not
+/// respond.
 #[must_use]
 pub fn fate_of(topic: &Topic, answers: &[Option<MetadataResponse>]) -> Fate {
     let fates: Vec<Fate> =
         answers.iter().map(|answer| answer.as_ref().map_or(Fate::Unclear, |it| word_of(topic, it))).collect();
-    // A broker that is named and was not asked may be the only one that is up to date.
+    // A broker that is listed but was not queried may be the only one with current metadata.
     let are_all_asked = answers.iter().flatten().all(|answer| answer.brokers.len() == answers.len());
     match () {
         () if fates.contains(&Fate::Hidden) => Fate::Hidden,
@@ -72,12 +75,13 @@ fn word_of(topic: &Topic, answer: &MetadataResponse) -> Fate {
     }
 }
 
-/// Since when the source has said of topics, each time it was asked, that they are gone.
+/// The time since which the source has consistently reported each topic as gone.
 #[derive(Debug, Default)]
 pub struct Deletions(HashMap<Uuid, Duration>);
 
 impl Deletions {
-    /// Takes in the fates of all unlisted topics, and answers which are to be deleted. `now`: since any fixed moment.
+    /// Records the states of all unlisted topics, and returns the topics to delete. `now` is a monotonic
+    /// time.
     pub fn decide(&mut self, fates: &[(Uuid, Fate)], listing: &Listing, now: Duration) -> Vec<Uuid> {
         let gone = fates.iter().filter(|(_, fate)| fate.is_gone());
         self.0 = gone.map(|(id, _)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
@@ -133,7 +137,7 @@ impl DeletionGuard {
         let vanished = unlisted.iter().filter(|(topic, _)| self.unconfirmed.contains(&topic.id));
         let message = format!(
             "these topics were deleted or re-created at the source, and this cluster may have the only copy: {}. The mirror \
-             has stopped and keeps them. To serve them here, run `milena mirror cut {} --without-source`. To {} them and \
+             has stopped and keeps them. To serve them here, run `milena mirror cutover {} --without-source`. To {} them and \
              continue, annotate the KafkaMirror with {}: \"{token}\"",
             first_few(vanished.map(|(topic, _)| &topic.name)),
             plan.name,

@@ -1,4 +1,4 @@
-//! DescribeAcls in its first version, the only one before Kafka 2.0. The crate of schemas begins with the second.
+//! DescribeAcls version 0, the only version before Kafka 2.0. The `kafka-protocol` crate starts at version 1.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::{
@@ -13,14 +13,15 @@ use kafka_protocol::{
 };
 
 const FIRST_VERSION: VersionRange = VersionRange { min: 0, max: 0 };
-/// Any kind of resource; no name, principal or host; any operation and permission.
+/// The encoded filter that matches all ACLs: any resource type, a null name, principal and host, and any
+/// operation and permission.
 const ANY_RULE: [u8; 9] = [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1];
 
-/// Asks for every rule.
+/// A DescribeAcls v0 request for all ACLs.
 #[derive(Debug)]
 pub struct AllRules;
 
-/// The answer, as later versions have it: every name is a literal one.
+/// A DescribeAcls v0 response, in the structure of later versions. All resource patterns are literal.
 #[derive(Debug)]
 pub struct Rules(pub DescribeAclsResponse);
 
@@ -64,12 +65,12 @@ impl Encodable for AllRules {
 
 impl Decodable for AllRules {
     fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<AllRules> {
-        ensure!(*bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE, "not every rule is asked for");
+        ensure!(*bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE, "only a filter that matches all ACLs is supported");
         Ok(AllRules)
     }
 }
 
-/// A client never needs it; the trait of requests asks for it.
+/// Required by the `Request` trait. A client never encodes a response.
 impl Encodable for Rules {
     fn encode<B: ByteBufMut>(&self, out: &mut B, version: i16) -> Result<()> {
         self.0.encode(out, version)
@@ -104,7 +105,7 @@ impl Decodable for Rules {
     }
 }
 
-/// Empty where it is null.
+/// Reads a nullable string. Null becomes the empty string.
 fn string(bytes: &mut impl ByteBuf) -> Result<StrBytes> {
     let length = usize::try_from(bytes.try_get_i16()?).unwrap_or(0);
     Ok(StrBytes::from_utf8(bytes.try_get_bytes(length)?)?)

@@ -1,4 +1,5 @@
-//! The source's access control lists and quotas. Each user's are a KafkaUser of the mirror's own, beside those made here.
+//! Maps the source's ACLs and quotas to this cluster. The mirror owns one KafkaUser per source user, in
+//! addition to any KafkaUser that was created locally.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +15,11 @@ use milena_crds::{
     mirror::{MirrorPlan, Patterns},
 };
 
-/// Each quota of the source.
+/// The source's quota values.
 pub type SourceQuotas = BTreeMap<(QuotaEntity, Quota), f64>;
 
-/// What a pattern's names begin with, or the one name that it takes.
+/// Converts the including patterns to ACL resource patterns: the prefix before a wildcard, or the literal
+/// name.
 fn stems(patterns: &Patterns) -> Vec<(&str, AclPatternType)> {
     let taken = patterns.0.iter().filter(|pattern| !pattern.starts_with('!'));
     let stems = taken.map(|pattern| match pattern.split_once('*') {
@@ -31,7 +33,8 @@ fn stems(patterns: &Patterns) -> Vec<(&str, AclPatternType)> {
     }
 }
 
-/// A rule of the source, narrowed to what the mirror takes: a mirror of a few topics gives no right to the others here.
+/// Narrows a source ACL to the mirror's patterns, so that a mirror of a few topics grants no access to other
+/// local topics.
 fn narrow(plan: &MirrorPlan, rule: &Binding) -> Vec<Binding> {
     let whole = |is_taken: bool| is_taken.then(|| rule.clone()).into_iter().collect();
     let patterns = match rule.kind {
@@ -56,7 +59,8 @@ fn narrow(plan: &MirrorPlan, rule: &Binding) -> Vec<Binding> {
     within.map(|(stem, pattern)| Binding { name: stem.to_owned(), pattern, ..rule.clone() }).collect()
 }
 
-/// The mirror's KafkaUsers that have to be written or deleted, by name. What the source does not tell (none) stays as it is.
+/// Returns the mirror's KafkaUsers to write (`Some`) or delete (`None`), by object name. If `rules` or
+/// `quotas` is `None` because the source did not return them, that part stays unchanged.
 #[must_use]
 pub fn user_changes(
     plan: &MirrorPlan,
@@ -102,8 +106,9 @@ pub fn user_changes(
     edits.into_iter().filter_map(change).collect()
 }
 
-/// Changes of quotas that belong to no single user, and those that stay because they were given another value here. Such
-/// quotas have one place, the KafkaCluster: only a value that the source had `before` is known to be the mirror's.
+/// Returns the changes to quotas that belong to no single user, and the quotas that stay unchanged because
+/// they have a different local value. These quotas are all stored in the KafkaCluster, so a local value is
+/// known to be the mirror's only if the source had it `before`.
 #[must_use]
 pub fn shared_quota_changes(
     users: &Users,

@@ -1,4 +1,5 @@
-//! Settings of a mirrored topic: those that hold at the source, wherever they come from there.
+//! Computes the configs of a mirrored topic from its effective configs at the source, including broker
+//! defaults.
 
 use std::collections::BTreeMap;
 
@@ -7,37 +8,38 @@ use milena_control::ConfigChanges;
 use milena_crds::settings::{Config, Setting, effective, topic_setting};
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
-/// How DescribeConfigs says that the topic itself has a setting.
+/// The DescribeConfigs config source of a topic-level override.
 const SET_ON_TOPIC: i8 = 1;
-/// Kafka 3.6 has put two settings in the place of this one.
+/// The config that Kafka 3.6 replaced with `TIMESTAMP_BOUNDS`.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_BOUNDS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
-/// What holds for a topic at the source, by name.
+/// A topic's effective configs at the source, by key.
 #[derive(Clone, Debug, Default)]
 pub struct SourceSettings(pub BTreeMap<String, SourceSetting>);
 
-/// One setting there.
+/// One topic config at the source.
 #[derive(Clone, Debug)]
 pub struct SourceSetting {
-    /// Its value.
+    /// The effective value.
     pub value: String,
-    /// Whether the topic itself has it, and not its brokers.
+    /// Whether the value is a topic-level override rather than a broker default.
     pub is_own: bool,
 }
 
-/// What a topic here goes by where it sets nothing.
+/// The defaults of a local topic.
 #[derive(Clone, Copy, Debug)]
 pub struct Defaults<'a> {
-    /// What is set for brokers.
+    /// The broker configs.
     pub brokers: &'a Config,
-    /// `min.insync.replicas` of a topic with so many replicas.
+    /// The default `min.insync.replicas` for this replication factor.
     pub min_in_sync: usize,
-    /// How many it has.
+    /// The topic's replication factor.
     pub replicas: usize,
 }
 
-/// Whether a setting names brokers, the storage or the schema registry of one cluster, and so means nothing in the other.
+/// Returns whether a config refers to the brokers, storage or schema registry of one cluster, and so is
+/// meaningless in the other.
 fn is_of_one_cluster(name: &str) -> bool {
     name.ends_with(".throttled.replicas")
         || name.starts_with("confluent.")
@@ -45,8 +47,8 @@ fn is_of_one_cluster(name: &str) -> bool {
         || name.starts_with("local.retention.")
 }
 
-/// The settings of a topic whose settings at the source may not be read: they delete nothing, and accept any batch that fits
-/// in a request of the default maximum size.
+/// Returns the configs for a topic whose source configs cannot be read. They delete no records, and accept
+/// any batch that fits in a request of the default maximum size.
 #[must_use]
 pub fn cautious() -> Config {
     let all = [
@@ -59,7 +61,7 @@ pub fn cautious() -> Config {
 }
 
 impl SourceSettings {
-    /// Reads an answer to DescribeConfigs.
+    /// Builds the configs from a DescribeConfigs response.
     #[must_use]
     pub fn of(configs: &[DescribeConfigsResourceResult]) -> SourceSettings {
         let read = |config: &DescribeConfigsResourceResult| {
@@ -69,14 +71,14 @@ impl SourceSettings {
         SourceSettings(configs.iter().filter_map(read).collect())
     }
 
-    /// Those that the topic itself has.
+    /// Returns the topic-level overrides.
     #[must_use]
     pub fn own(&self) -> Config {
         let own = self.0.iter().filter(|(_, setting)| setting.is_own);
         own.map(|(name, setting)| (name.clone(), setting.value.as_str().into())).collect()
     }
 
-    /// Each under the name that it has here.
+    /// Returns the configs under the keys that this cluster uses.
     fn renamed(&self) -> impl Iterator<Item = (&str, &SourceSetting)> {
         let old = self.0.get(TIMESTAMP_DIFFERENCE);
         let bounds = TIMESTAMP_BOUNDS.into_iter().filter(|name| !self.0.contains_key(*name));
@@ -85,14 +87,15 @@ impl SourceSettings {
             .chain(bounds.filter_map(move |it| Some((it, old?))))
     }
 
-    /// What has to change in a topic's settings here for the same to hold, and the settings that cannot follow.
+    /// Returns the changes that give the local topic the source's effective configs, and the configs that
+    /// cannot be mirrored.
     #[must_use]
     pub fn changes_here(&self, ours: &Config, defaults: Defaults<'_>) -> (ConfigChanges, Vec<String>) {
         let (mut changes, mut lacking, nothing) = (ConfigChanges::new(), Vec::new(), Config::new());
         for (name, SourceSetting { value, is_own }) in self.renamed() {
             let known = topic_setting(name).filter(|_| !is_of_one_cluster(name));
             let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
-                // Defaults of what we lack are many, and nobody has asked for them.
+                // Defaults of unsupported configs are not reported: there are many, and no user set them.
                 if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
                     lacking.push(format!("{name}={value}"));
                 }
@@ -113,7 +116,8 @@ impl SourceSettings {
         (changes, lacking)
     }
 
-    /// What has to change at the source for it to have what the topic here sets. Its replicas are its own affair.
+    /// Returns the changes that give the source the local topic's overrides. `min.insync.replicas` is
+    /// skipped, because the source has its own replication factor.
     #[must_use]
     pub fn changes_there(&self, ours: &Config) -> ConfigChanges {
         let change = |(name, there): (&String, &SourceSetting)| {
@@ -121,7 +125,7 @@ impl SourceSettings {
             let wanted = ours.get(name).map(|value| value.as_str());
             let differs = match wanted {
                 Some(value) => !row.kind.same(value, &there.value),
-                // A value that we do not take was never here.
+                // A value that this cluster rejects was never mirrored, so its absence is not a deletion.
                 None => there.is_own && row.check(&there.value).is_ok(),
             };
             differs.then(|| (name.clone(), wanted.map(str::to_owned)))
@@ -129,7 +133,7 @@ impl SourceSettings {
         self.0.iter().filter_map(change).collect()
     }
 
-    /// Whether the source shows changes that it was asked for.
+    /// Returns whether the source's configs reflect the requested changes.
     #[must_use]
     pub fn shows(&self, changes: &ConfigChanges) -> bool {
         changes.iter().all(|(name, wanted)| {

@@ -1,8 +1,9 @@
 //! A seeded simulation of mirrors under operator mistakes: wiping the source, re-creating its topics, adding, deleting and
 //! re-creating mirrors, and restoring old backups of the resources.
 //!
-//! The controller and this crate's decisions are the real ones. Logs and the network are modeled. The broker sees plans and
-//! partition states late and separately, and the operator's partition writes may land at any later time.
+//! The controller and this crate's decisions are the real ones. Logs and the network are modeled. The broker
+//! sees plans and partition states late and separately, and the operator's partition writes may be applied at
+//! any later time.
 //!
 //! It checks that
 //! - a record acknowledged by this cluster alone stays readable,
@@ -94,7 +95,7 @@ impl Run {
             65..75 => self.broker.compare_claims(&self.source),
             75..85 => self.broker.fetch(&self.source, &mut self.ledger),
             85..89 => {
-                // Producers mostly start once a claim is under way, which is the dangerous moment.
+                // Producers mostly start once a claim is in progress, which is the dangerous case.
                 if self.broker.has_seen_mirror(topic) || self.random.random_bool(0.05) {
                     self.broker.produce(topic, index, &mut self.source, &mut self.ledger);
                 }

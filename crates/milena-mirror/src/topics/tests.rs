@@ -56,10 +56,10 @@ fn topic(name: &str, id: Uuid, partitions: usize, mirrored: Option<Mirrored>) ->
     })
 }
 
-/// Id and number of partitions, by name.
+/// Topic id and partition count, by topic name.
 type Topics = BTreeMap<&'static str, (u128, usize)>;
 
-/// An answer of one of three brokers; to a request for that name alone, if one is given.
+/// Returns the Metadata response of one of three brokers, for all topics or only for `asked`.
 fn answer(cluster: &str, topics: &Topics, hidden: Option<&str>, asked: Option<&str>) -> MetadataResponse {
     let named =
         |name: &str| MetadataResponseTopic::default().with_name(Some(StrBytes::from(name.to_owned()).into()));
@@ -104,7 +104,7 @@ fn topics_follow_and_none_is_deleted_that_the_source_still_has() {
                 _ => {}
             }
             history.push(now.clone());
-            // Brokers hear of changes late, and never forget one.
+            // Brokers learn of changes late, but never go back to older metadata.
             for known in &mut known {
                 *known = if is_calm || random.random_bool(0.2) { history.len() - 1 } else { *known };
             }
@@ -316,8 +316,8 @@ fn rights_follow_as_far_as_the_mirror_reaches() {
     users.apply(&KafkaUser::new(&object, spec.clone()));
     users.apply(&KafkaUser::new("alice", spec));
     assert_eq!(user_changes(&few, &users, Some(&rules), None), []);
-    assert_eq!(user_changes(&few, &users, None, Some(&SourceQuotas::new())), [], "the source refuses");
-    assert_eq!(user_changes(&few, &users, Some(&[]), None), [(object, None)], "ours stays");
+    assert_eq!(user_changes(&few, &users, None, Some(&SourceQuotas::new())), [], "ACLs are unreadable");
+    assert_eq!(user_changes(&few, &users, Some(&[]), None), [(object, None)], "the local user stays");
     let all = user_changes(&plan(&["*"]), &users, Some(&rules), None).pop().unwrap().1.unwrap();
     assert_eq!(all.authorization.unwrap().acls.len(), rules.len());
 }

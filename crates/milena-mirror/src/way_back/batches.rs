@@ -1,4 +1,4 @@
-//! From batches of our log to batches that a client may produce.
+//! Converts local batches into batches that a client may produce.
 
 use bytes::Bytes;
 use milena_records::{
@@ -8,17 +8,17 @@ use milena_records::{
 
 use super::{Kind, Piece, Run};
 
-/// What the records of one batch may take in memory.
+/// Maximum decompressed size of a batch, in bytes.
 pub(super) const MAX_RECORDS_BYTES: usize = 100 << 20;
 
-/// A producer, and the sequence of its next record.
+/// A producer and its next sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
     /// Producer id.
     pub id: i64,
     /// Producer epoch.
     pub epoch: i16,
-    /// The sequence.
+    /// Sequence number of the next record.
     pub sequence: i32,
 }
 
@@ -26,17 +26,17 @@ impl Producer {
     pub(super) const NONE: Producer = Producer { id: -1, epoch: -1, sequence: -1 };
 }
 
-/// A batch on its way to the source.
+/// A batch to write back to the source.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    /// With the offset that it has to get.
+    /// The header, with the base offset that the batch must get.
     pub(super) header: BatchHeader,
     records: Bytes,
 }
 
 impl Outgoing {
     pub(super) fn new(run: &Run<'_>, producer: Producer) -> Result<Outgoing, RecordsError> {
-        // The checksum is made anew: damage must not pass as good.
+        // Verify the CRC before it is recomputed, so that corruption is not hidden.
         run.batch.verify_crc()?;
         let stored = &run.batch.header;
         let is_as_produced = run.is_whole()
@@ -56,27 +56,27 @@ impl Outgoing {
         self
     }
 
-    /// The same records in a transaction of that producer.
+    /// Returns the same records as a transactional batch of `producer`.
     #[must_use]
     pub fn in_transaction_of(mut self, producer: Producer) -> Outgoing {
         self.header.attributes = self.header.attributes.with(TRANSACTIONAL_BIT);
         self.of(producer)
     }
 
-    /// The offset that its first record has to get.
+    /// Returns the offset that the first record must get.
     #[must_use]
     pub fn offset(&self) -> i64 {
         self.header.base_offset
     }
 
-    /// Its producer, with the sequence that follows.
+    /// Returns the batch's producer, with the sequence number that follows the batch.
     #[must_use]
     pub fn next_producer(&self) -> Producer {
         let sequence = increment_sequence(self.header.last_sequence(), 1);
         Producer { id: self.header.producer_id, epoch: self.header.producer_epoch, sequence }
     }
 
-    /// The batch as a Produce request carries it.
+    /// Encodes the batch for a Produce request.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let header =
@@ -96,7 +96,7 @@ fn rebuild(run: &Run<'_>) -> Result<Bytes, RecordsError> {
     batch.build()
 }
 
-/// The runs of a piece from an offset on.
+/// Returns the contiguous runs of `piece`, starting at offset `from`.
 pub(super) fn runs(piece: Piece<'_>, from: i64) -> impl Iterator<Item = Result<Run<'_>, RecordsError>> {
     Batches::new(piece.batches).flat_map(move |batch| match batch.and_then(|it| runs_of(it, piece, from)) {
         Ok(runs) => runs.into_iter().map(Ok).collect(),

@@ -1,4 +1,4 @@
-//! Whether two logs hold the same records, although one of them was written by the way back.
+//! Checks whether two logs have the same records, allowing for the changes that write-back makes.
 
 use std::{
     collections::BTreeMap,
@@ -9,30 +9,30 @@ use milena_records::{Batches, TimestampType};
 
 use super::batches::MAX_RECORDS_BYTES;
 
-/// What an offset holds.
+/// The content of one offset.
 enum Held {
     Marker,
     Record {
         content: u64,
-        /// None where the broker gave it.
+        /// `None` if the broker assigned the timestamp.
         timestamp: Option<i64>,
         is_transactional: bool,
     },
 }
 
-/// What the offsets that two logs both have say of them.
+/// The result of comparing two logs at their common offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Likeness {
-    /// Each holds the same.
+    /// All common offsets have the same content.
     Same,
-    /// One holds something else.
+    /// At least one offset differs.
     Different,
-    /// None holds a record in both.
+    /// No offset has a record in both logs.
     Unknown,
 }
 
-/// Compares two runs of batches. Producers, codecs and the bounds of batches may differ, and a marker may stand for a record
-/// of a transaction.
+/// Compares two sequences of batches. Producer ids, compression and batch boundaries may differ, and a marker
+/// may replace a transactional record.
 #[must_use]
 pub fn compare_records(ours: &[u8], theirs: &[u8]) -> Likeness {
     let (theirs, mut likeness) = (by_offset(theirs), Likeness::Unknown);

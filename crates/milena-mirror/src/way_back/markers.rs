@@ -1,4 +1,4 @@
-//! Transaction markers at the source that failback did not write.
+//! Inspects transaction markers at the source that write-back did not write.
 
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};
@@ -8,7 +8,7 @@ use super::{Kind, Piece, batches::runs};
 /// Maximum decompressed size of a control batch, in bytes.
 const MAX_CONTROL_BYTES: usize = 64 << 10;
 
-/// Returns true for a commit marker, false for an abort marker, and None for any other batch.
+/// Returns true for a commit marker, false for an abort marker, and `None` for any other batch.
 #[must_use]
 pub fn is_commit_marker(batch: &Batch<'_>) -> Option<bool> {
     let records = batch.header.is_control().then(|| batch.records(MAX_CONTROL_BYTES))?.ok()?;
@@ -28,8 +28,8 @@ pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
     Placeholder::decode(record.headers.find(|header| header.key == Placeholder::HEADER)?.value?)
 }
 
-/// Returns the first offset at which a marker of the source contradicts our log: our log has a record there that was not
-/// aborted, or a marker that ends the same producer's transaction in the other way.
+/// Returns the first offset at which a source marker contradicts the local log. That is the case if the local
+/// log has a record there that was not aborted, or a marker of the same producer with the opposite outcome.
 #[must_use]
 pub fn first_conflicting_marker(ours: Piece<'_>, theirs: &[u8]) -> Option<i64> {
     let conflicts = |marker: &Batch<'_>| {

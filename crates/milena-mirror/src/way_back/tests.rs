@@ -6,7 +6,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
 
-/// A log of all kinds of batches, and what a consumer of committed records reads from it.
+/// A log with all kinds of batches, and the records that a `read_committed` consumer reads from it.
 #[derive(Default)]
 struct Log {
     batches: Vec<Bytes>,
@@ -90,7 +90,7 @@ impl Log {
     }
 }
 
-/// A partition of Apache Kafka, with the coordinator of one transactional id.
+/// A model of an Apache Kafka partition, with the coordinator of one transactional id.
 #[derive(Default)]
 struct Source {
     log: Log,
@@ -146,7 +146,7 @@ enum Request {
     Abort(i64),
 }
 
-/// A leader, which sends one request at a time and does not know of others.
+/// A leader that sends one request at a time and is unaware of other leaders.
 #[derive(Default)]
 struct Leader {
     known: SourceLog,
@@ -191,7 +191,7 @@ impl Leader {
         }
         let Some(request) = self.requests.pop_front() else { return self.plan(ours, source, random) };
         match request {
-            // What is on its way behind a request that fails arrives all the same.
+            // Requests that are in flight behind a failed request still arrive.
             Request::Produce(_) if random.random_bool(0.05) => {
                 for later in self.requests.drain(..) {
                     let Request::Produce(batch) = later else { continue };

@@ -36,7 +36,7 @@ use crate::{
 
 type Key = (Uuid, i32);
 
-/// What the tasks of one mirror keep in memory.
+/// The in-memory state of one mirror's tasks.
 #[derive(Default)]
 struct Tasks {
     deletions: Deletions,
@@ -113,7 +113,7 @@ impl Broker {
         }
     }
 
-    /// Takes the newest topics. Like a real broker, it remembers the origin of a topic that it saw cut over.
+    /// Loads the latest topics. Like a real broker, it remembers the origin of a topic that it saw cut over.
     pub fn see_topics(&mut self, store: &Store) {
         let mut image =
             ClusterImage { mirrors: self.image.mirrors.clone(), ..store.image().as_ref().clone() };

@@ -17,7 +17,8 @@ use uuid::Uuid;
 
 use super::{Ledger, PARTITIONS};
 
-/// The resources at an earlier time. Partition states are not included, because brokers put the newest ones back (rule 13).
+/// The resources at an earlier time. Partition states are not included, because the newest ones are recovered
+/// from the brokers (rule 13).
 pub struct Backup {
     topics: BTreeMap<String, KafkaTopic>,
     mirrors: BTreeMap<String, Arc<KafkaMirror>>,
@@ -164,7 +165,8 @@ impl Store {
         Backup { topics: self.topics.clone(), mirrors: self.mirrors.clone(), records: self.records.clone() }
     }
 
-    /// Restores mirrors, their records and the topics' annotations. No write of the former API server lands afterwards.
+    /// Restores mirrors, their records and the topics' annotations. Pending writes to the former API server
+    /// are dropped.
     pub fn restore(&mut self, backup: &Backup) {
         (self.mirrors, self.records) = (backup.mirrors.clone(), backup.records.clone());
         for old in backup.topics.values() {

@@ -21,11 +21,11 @@ mod members;
 mod offsets;
 mod open_transactions;
 mod outcome;
-mod return_offsets;
 mod share_groups;
 mod streams;
 mod transactions;
 mod verify_offsets;
+mod write_back_offsets;
 
 use std::{
     collections::BTreeMap,
@@ -44,8 +44,10 @@ use tokio::time::{Instant, timeout};
 
 pub use carry::carry_transactions;
 pub use follow::follow;
-use link::Link;
+use link::CoordinatorLink;
 pub use offsets::InTransaction;
+
+pub use crate::deprecated::coordinators::*;
 
 /// Maximum time that a request waits for a cutover before it gets a retriable error. Clients time out after
 /// 30 s.
@@ -55,21 +57,21 @@ const MAX_HOLD: Duration = Duration::from_secs(20);
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Proxies group and transaction requests to the sources of mirrors.
-pub struct Relay {
+pub struct CoordinatorProxy {
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
     /// Links by mirror name. Each is owned by the mirror's task.
-    links: Mutex<BTreeMap<String, Weak<Link>>>,
+    links: Mutex<BTreeMap<String, Weak<CoordinatorLink>>>,
     /// The cached result of `followed_by_mirror`, with the metadata image that it was computed from.
-    followed: Mutex<(Weak<ClusterImage>, Followed)>,
+    followed: Mutex<(Weak<ClusterImage>, FollowingByMirror)>,
 }
 
 /// For each mirror that has partitions, whether any of them follows the source.
-type Followed = BTreeMap<Arc<str>, bool>;
+type FollowingByMirror = BTreeMap<Arc<str>, bool>;
 
 /// Why a request has no response from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotPassed {
+pub enum NotProxied {
     /// This cluster must handle the request itself.
     Here,
     /// The client gets this error code.
@@ -78,45 +80,45 @@ pub enum NotPassed {
 
 /// The type of a coordinator. The values are the key types of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Kind {
+enum CoordinatorKind {
     Group = 0,
     Transaction = 1,
 }
 
 /// The error that makes clients look up their coordinator and retry.
-const UNAVAILABLE: NotPassed = NotPassed::Failed(groups::Error::CoordinatorNotAvailable as i16);
+const UNAVAILABLE: NotProxied = NotProxied::Failed(groups::Error::CoordinatorNotAvailable as i16);
 
-impl From<groups::Error> for NotPassed {
+impl From<groups::Error> for NotProxied {
     fn from(error: groups::Error) -> Self {
-        NotPassed::Failed(error.code())
+        NotProxied::Failed(error.code())
     }
 }
 
-impl From<TransactionError> for NotPassed {
+impl From<TransactionError> for NotProxied {
     fn from(error: TransactionError) -> Self {
-        NotPassed::Failed(error.code())
+        NotProxied::Failed(error.code())
     }
 }
 
-impl From<ResponseError> for NotPassed {
+impl From<ResponseError> for NotProxied {
     fn from(error: ResponseError) -> Self {
-        NotPassed::Failed(error.code())
+        NotProxied::Failed(error.code())
     }
 }
 
 /// Returns the response to a proxied request, or `None` if this cluster must handle it. `failed` builds an
 /// error response.
-pub fn answered<T>(passed: Result<T, NotPassed>, failed: impl FnOnce(i16) -> T) -> Option<T> {
+pub fn proxied_response<T>(passed: Result<T, NotProxied>, failed: impl FnOnce(i16) -> T) -> Option<T> {
     match passed {
         Ok(answer) => Some(answer),
-        Err(NotPassed::Failed(code)) => Some(failed(code)),
-        Err(NotPassed::Here) => None,
+        Err(NotProxied::Failed(code)) => Some(failed(code)),
+        Err(NotProxied::Here) => None,
     }
 }
 
 /// Works like [`proxied_response`], but converts an error code to a group coordinator error.
-pub fn group_outcome<T>(passed: Result<T, NotPassed>) -> Option<Result<T, groups::Error>> {
-    answered(passed.map(Ok), |code| {
+pub fn group_outcome<T>(passed: Result<T, NotProxied>) -> Option<Result<T, groups::Error>> {
+    proxied_response(passed.map(Ok), |code| {
         Err(groups::Error::from_code(code).unwrap_or(groups::Error::UnknownServerError))
     })
 }
@@ -127,43 +129,43 @@ fn text(text: &str) -> StrBytes {
 
 /// Returns the mirror that selects a group or transactional id and is not cut over. If several do, the first
 /// by name wins.
-fn plan_of<'a>(image: &'a ClusterImage, kind: Kind, key: &str) -> Option<&'a MirrorPlan> {
+fn plan_of<'a>(image: &'a ClusterImage, kind: CoordinatorKind, key: &str) -> Option<&'a MirrorPlan> {
     image.mirrors.values().find(|plan| plan.phase != Phase::Here && names(plan, kind, key))
 }
 
-fn names(plan: &MirrorPlan, kind: Kind, key: &str) -> bool {
+fn names(plan: &MirrorPlan, kind: CoordinatorKind, key: &str) -> bool {
     match kind {
-        Kind::Group => plan.groups.matches(key),
-        Kind::Transaction => plan.transactional_ids.matches(key),
+        CoordinatorKind::Group => plan.groups.matches(key),
+        CoordinatorKind::Transaction => plan.transactional_ids.matches(key),
     }
 }
 
-impl Relay {
+impl CoordinatorProxy {
     /// Creates the proxy. It proxies nothing until a mirror's task runs.
-    pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<Relay> {
+    pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<CoordinatorProxy> {
         let (links, followed) = Default::default();
-        let relay = Arc::new(Relay { node, coordinators, links, followed });
-        relay.coordinators.pass_on_through(Arc::downgrade(&relay) as Weak<Relay>);
+        let relay = Arc::new(CoordinatorProxy { node, coordinators, links, followed });
+        relay.coordinators.pass_on_through(Arc::downgrade(&relay) as Weak<CoordinatorProxy>);
         relay
     }
 
     /// Returns the link for a request that this broker coordinates. Waits while a cutover is in progress.
-    async fn route(&self, kind: Kind, key: &str) -> Result<Arc<Link>, NotPassed> {
+    async fn route(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<CoordinatorLink>, NotProxied> {
         let link = self.find_link(kind, key).await?;
         match kind {
-            Kind::Group => self.coordinators.groups.check_here(key).await?,
-            Kind::Transaction => self.coordinators.transactions.check_here(key).await?,
+            CoordinatorKind::Group => self.coordinators.groups.check_here(key).await?,
+            CoordinatorKind::Transaction => self.coordinators.transactions.check_here(key).await?,
         }
         Ok(link)
     }
 
-    async fn find_link(&self, kind: Kind, key: &str) -> Result<Arc<Link>, NotPassed> {
+    async fn find_link(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<CoordinatorLink>, NotProxied> {
         if self.stage_of(kind, key).is_none() {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         let (deadline, mut changes) = (Instant::now() + MAX_HOLD, self.node.view_changes());
         while Instant::now() < deadline {
-            match self.stage_of(kind, key).ok_or(NotPassed::Here)? {
+            match self.stage_of(kind, key).ok_or(NotProxied::Here)? {
                 (Stage::Following | Stage::Draining, Some(link)) => return Ok(link),
                 _ => _ = timeout(LINK_CHECK_INTERVAL, changes.changed()).await,
             }
@@ -172,7 +174,7 @@ impl Relay {
     }
 
     /// Returns the stage and link for a group or transactional id, or `None` if no mirror applies to it.
-    fn stage_of(&self, kind: Kind, key: &str) -> Option<(Stage, Option<Arc<Link>>)> {
+    fn stage_of(&self, kind: CoordinatorKind, key: &str) -> Option<(Stage, Option<Arc<CoordinatorLink>>)> {
         let image = &self.node.view().image;
         if let Some(plan) = plan_of(image, kind, key) {
             return Some((self.stage(image, plan), self.link(&plan.name)));
@@ -181,20 +183,24 @@ impl Relay {
         // which groups.
         let lacks_plans = image.from_memory && image.mirrors.is_empty();
         let is_unsure =
-            lacks_plans && self.look_at_partitions(image, |all| all.values().any(|follows| *follows));
+            lacks_plans && self.with_partition_states(image, |all| all.values().any(|follows| *follows));
         is_unsure.then_some((Stage::Unsure, None))
     }
 
-    fn link(&self, name: &str) -> Option<Arc<Link>> {
+    fn link(&self, name: &str) -> Option<Arc<CoordinatorLink>> {
         self.links.lock().get(name)?.upgrade()
     }
 
     fn stage(&self, image: &Arc<ClusterImage>, plan: &MirrorPlan) -> Stage {
-        Stage::of(plan.phase, self.look_at_partitions(image, |all| all.get(&*plan.name) == Some(&false)))
+        Stage::of(plan.phase, self.with_partition_states(image, |all| all.get(&*plan.name) == Some(&false)))
     }
 
     /// Calls `look` with the cached state of the partitions. The topics are scanned once per metadata image.
-    fn look_at_partitions(&self, image: &Arc<ClusterImage>, look: impl FnOnce(&Followed) -> bool) -> bool {
+    fn with_partition_states(
+        &self,
+        image: &Arc<ClusterImage>,
+        look: impl FnOnce(&FollowingByMirror) -> bool,
+    ) -> bool {
         let (seen, followed) = &mut *self.followed.lock();
         if seen.as_ptr() != Arc::as_ptr(image) {
             (*seen, *followed) = (Arc::downgrade(image), followed_by_mirror(image));
@@ -203,7 +209,7 @@ impl Relay {
     }
 }
 
-fn followed_by_mirror(image: &ClusterImage) -> Followed {
+fn followed_by_mirror(image: &ClusterImage) -> FollowingByMirror {
     let mut followed = BTreeMap::new();
     for topic in image.topics.values() {
         let mut states = topic.partitions.iter().flatten().peekable();

@@ -18,11 +18,12 @@
 //! - A cutover round waits for the responses to all proxied writes before it reads the source's final state.
 
 pub mod coordinators;
+mod deprecated;
 mod mirror;
 mod preflight;
 mod records;
 mod topics;
-mod way_back;
+mod write_back;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,14 +32,17 @@ use milena_crds::mirror::{MirrorPlans, MirrorReport};
 use milena_node::{coordinators::Coordinators, node::Node};
 use tokio::{sync::watch, task::JoinSet};
 
+pub use deprecated::*;
 pub use mirror::Mirror;
-pub use records::{Admission, Outgoing, Passage, Passed, Relay, Terms, wait_for_source_end};
-pub use topics::{ask::PEER_SETTING, pass_on::TopicPassage};
+pub use records::{
+    Admission, ProduceParams, ProduceProxy, ProxiedBatch, ProxiedProduce, ProxyRoute, wait_for_source_end,
+};
+pub use topics::{proxy::TopicProxy, requests::PEER_SETTING};
 
 /// The mirrors that run on this broker.
 pub struct Mirrors {
     /// The proxy for group and transaction requests.
-    pub relay: Arc<coordinators::Relay>,
+    pub relay: Arc<coordinators::CoordinatorProxy>,
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
     running: ArcSwap<BTreeMap<String, Arc<Mirror>>>,
@@ -47,7 +51,7 @@ pub struct Mirrors {
 impl Mirrors {
     /// Creates an empty set. [`Mirrors::follow_plans`] starts the mirrors.
     pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Mirrors {
-        let relay = coordinators::Relay::new(node.clone(), coordinators.clone());
+        let relay = coordinators::CoordinatorProxy::new(node.clone(), coordinators.clone());
         Mirrors { relay, node, coordinators, running: ArcSwap::default() }
     }
 

@@ -24,15 +24,15 @@ pub struct Mirror {
     plan: watch::Sender<Arc<MirrorPlan>>,
     /// The source client, with the properties that it was created from.
     source: Mutex<Option<(ClientProperties, Cluster)>>,
-    parts: Mutex<BTreeMap<&'static str, NotedPart>>,
+    parts: Mutex<BTreeMap<&'static str, TaskReport>>,
     /// Read-locked by each topic change that is being proxied. A cutover takes the write lock to wait for
     /// them.
-    pub(super) passing_on: Arc<tokio::sync::RwLock<()>>,
+    pub(super) proxied_topic_changes: Arc<tokio::sync::RwLock<()>>,
 }
 
 /// A task's report, with the phase and round of the plan that it acted on.
 #[derive(Default)]
-struct NotedPart {
+struct TaskReport {
     step: Option<(Phase, i64)>,
     found: Arc<PartReport>,
 }
@@ -46,7 +46,7 @@ impl Mirror {
             plan: watch::Sender::new(Arc::new(plan.clone())),
             source: Mutex::default(),
             parts: Mutex::default(),
-            passing_on: Arc::default(),
+            proxied_topic_changes: Arc::default(),
         }
     }
 
@@ -92,14 +92,14 @@ impl Mirror {
 
     /// Replaces a task's report with the one that it produced for `plan`.
     pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: PartReport) {
-        let noted = NotedPart { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
+        let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);
     }
 
     /// Returns the merged report of all tasks. It omits partitions that were ready under an earlier plan.
     pub fn report(&self) -> MirrorReport {
         let plan = self.plan();
-        let is_current = |part: &NotedPart| part.step == Some((plan.phase, plan.round));
+        let is_current = |part: &TaskReport| part.step == Some((plan.phase, plan.round));
         let parts: Vec<_> =
             self.parts.lock().values().map(|part| (is_current(part), part.found.clone())).collect();
         let mut found = PartReport::default();

@@ -19,7 +19,7 @@ use milena_mirror::{
         BrokerConfigs, MAX_TRANSACTION_TIMEOUT, PROBE_NAME, SourceLimits, config_keys, idle_groups_blocker,
         type_to_probe,
     },
-    topics::told,
+    topics::warning_trouble,
 };
 use tokio::{
     task::JoinSet,
@@ -30,8 +30,8 @@ use tracing::debug;
 use super::{
     Mirror,
     topics::{
-        ask::{check, is_transient, only, text},
-        rights::list_rules,
+        acls::list_acls,
+        requests::{check, is_transient, only, text},
     },
 };
 
@@ -117,14 +117,16 @@ impl Preflight {
             let config = self.mirror.node.config();
             report.blockers.extend(limits.blockers(|key| config.values.text(key), self.checks_acls()));
             if !limits.knows(MAX_TRANSACTION_TIMEOUT) {
-                let cause =
-                    self.config_error.as_ref().map_or("the source omits some of them".to_owned(), Error::to_string);
+                let cause = self
+                    .config_error
+                    .as_ref()
+                    .map_or("the source omits some of them".to_owned(), Error::to_string);
                 let message = format!(
                     "cannot compare the source's broker configs with this cluster's: {cause}. Grant the mirror's principal \
                      DescribeConfigs on the cluster, or compare {MAX_TRANSACTION_TIMEOUT}, message.max.bytes and \
                      allow.everyone.if.no.acl.found yourself before the cutover"
                 );
-                report.troubles.push(told("PreflightIncomplete", message));
+                report.troubles.push(warning_trouble("PreflightIncomplete", message));
             }
         }
         self.mirror.note(PART, plan, report);
@@ -195,7 +197,7 @@ async fn find_longest_transaction(source: &Cluster, plan: &MirrorPlan) -> Result
 /// Returns whether the source demonstrably grants nothing without an ACL. A successful probe proves nothing, because the
 /// mirror's principal may be a super user.
 async fn requires_acls(source: &Cluster) -> Result<bool> {
-    let acls = list_rules(source, &mut Vec::new()).await?;
+    let acls = list_acls(source, &mut Vec::new()).await?;
     let (code, denied) = match type_to_probe(&acls) {
         None => return Ok(true),
         Some(AclResourceType::Group) => {

@@ -5,13 +5,13 @@
 //! [`proxy`] sends producers' batches in the other direction. [`end_offsets`] reads the source's end offsets
 //! during and after cutover.
 
-mod ends;
-mod keep;
+mod end_offsets;
 mod link;
-mod relay;
+mod proxy;
 mod route;
 mod session;
 mod slot;
+mod supervisor;
 mod tombstones;
 
 use std::{
@@ -30,8 +30,8 @@ use milena_node::throttle::Throttle;
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, task::JoinSet};
 
-pub use ends::wait_for_source_end;
-pub use relay::{Admission, Outgoing, Passage, Passed, Relay, Terms};
+pub use end_offsets::wait_for_source_end;
+pub use proxy::{Admission, ProduceParams, ProduceProxy, ProxiedBatch, ProxiedProduce, ProxyRoute};
 
 use super::Mirror;
 pub(super) use slot::Slot;
@@ -43,11 +43,11 @@ pub struct Records {
     /// Signals that a slot needs a link.
     unrouted: Notify,
     /// Whether the source's leaders may have changed, even for slots that have a link.
-    leaders_doubted: AtomicBool,
+    leaders_stale: AtomicBool,
     /// Number of links that share the memory budget for fetch responses.
     links: AtomicUsize,
     /// Number of proxied Produce requests that await the source's response.
-    unanswered: AtomicUsize,
+    in_flight: AtomicUsize,
     /// This broker's share of the mirror's rate limit.
     throttle: Throttle,
     /// Partitions that were written at the source after cutover, with the first offset written.
@@ -56,10 +56,10 @@ pub struct Records {
 
 /// Starts the tasks that mirror records.
 pub fn start(mirror: &Arc<Mirror>, tasks: &mut JoinSet<()>) {
-    mirror.expect_part(keep::PART);
-    tasks.spawn(keep::keep_slots(mirror.clone()));
+    mirror.expect_part(supervisor::PART);
+    tasks.spawn(supervisor::supervise_slots(mirror.clone()));
     tasks.spawn(route::route_slots(mirror.clone()));
-    tasks.spawn(ends::ask_ends(mirror.clone()));
+    tasks.spawn(end_offsets::watch_end_offsets(mirror.clone()));
 }
 
 impl Records {
@@ -69,14 +69,14 @@ impl Records {
     }
 
     /// Requests a refresh of the source's partition leaders.
-    fn doubt_leaders(&self) {
-        self.leaders_doubted.store(true, Ordering::Release);
+    fn refresh_leaders(&self) {
+        self.leaders_stale.store(true, Ordering::Release);
         self.unrouted.notify_one();
     }
 }
 
 /// Returns the time in milliseconds on a monotonic clock.
-fn steady_ms() -> i64 {
+fn monotonic_ms() -> i64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     i64::try_from(START.elapsed().as_millis()).unwrap_or(i64::MAX)
 }

@@ -2,18 +2,18 @@
 //! applies the changes. During a cutover, every broker compares once more, after its proxied topic changes
 //! have completed.
 
-pub(super) mod ask;
+pub(super) mod acls;
 mod claims;
 pub(super) mod follow;
 pub(super) mod logs;
-pub mod pass_on;
-pub(super) mod rights;
+pub mod proxy;
+pub(super) mod requests;
 
 use std::{sync::Arc, time::Duration};
 
 use milena_admin::Error;
 use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
-use milena_mirror::topics::{shorten, stopping};
+use milena_mirror::topics::{blocking_trouble, limit_per_reason};
 use milena_node::peers::Peers;
 use tokio::{task::JoinSet, time::sleep};
 
@@ -25,21 +25,21 @@ const PAUSE_PER_TOPIC: Duration = Duration::from_millis(2);
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Pause between comparisons while a cutover or failback waits.
-const PAUSE_IN_CUT: Duration = Duration::from_millis(20);
+const PAUSE_IN_ROUND: Duration = Duration::from_millis(20);
 
 /// Starts the tasks that keep topics in sync, in both directions.
 pub(super) fn start(mirror: &Arc<Mirror>, peers: &Arc<Peers>, tasks: &mut JoinSet<()>) {
     mirror.expect_part(PART);
     tasks.spawn(run(mirror.clone(), peers.clone()));
     tasks.spawn(claims::run(mirror.clone()));
-    way_back::start(mirror, tasks);
+    write_back::start(mirror, tasks);
 }
 
 async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
     let mut plans = mirror.plan_changes();
     let mut comparer = Comparer {
         follower: follow::Follower::new(mirror.clone(), peers.clone()),
-        keeper: way_back::topics::Keeper::new(mirror.clone(), peers),
+        topic_sync: write_back::topics::TopicSync::new(mirror.clone(), peers),
         found: PartReport {
             waits_for: vec!["waiting for the first comparison of topics with the source".to_owned()],
             ..Default::default()
@@ -59,7 +59,7 @@ async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
 struct Comparer {
     mirror: Arc<Mirror>,
     follower: follow::Follower,
-    keeper: way_back::topics::Keeper,
+    topic_sync: write_back::topics::TopicSync,
     /// The result of the last comparison.
     found: PartReport,
 }
@@ -70,12 +70,12 @@ impl Comparer {
         match plan.phase {
             // Transactions wait in this phase, so report at once. `Holding` compares again.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
-            Phase::Holding => drop(self.mirror.passing_on.write().await),
+            Phase::Holding => drop(self.mirror.proxied_topic_changes.write().await),
             Phase::Following | Phase::Here | Phase::Returning => {}
         }
         loop {
-            self.found = self.compare(plan).await.unwrap_or_else(|error| unanswered(&error));
-            self.found.troubles = shorten(std::mem::take(&mut self.found.troubles));
+            self.found = self.compare(plan).await.unwrap_or_else(|error| source_error_report(&error));
+            self.found.troubles = limit_per_reason(std::mem::take(&mut self.found.troubles));
             self.mirror.note(PART, plan, self.found.clone());
             let is_last = matches!(plan.phase, Phase::Holding | Phase::Returning);
             let is_idle = plan.phase == Phase::Here && !plan.keep_source_in_step;
@@ -87,7 +87,7 @@ impl Comparer {
             let is_stopped = self.found.troubles.iter().any(|trouble| trouble.stops_cut);
             let pause = match self.found.waits_for.is_empty() || is_stopped {
                 true => usual,
-                false if is_last => PAUSE_IN_CUT,
+                false if is_last => PAUSE_IN_ROUND,
                 // The changes that were just made will be visible soon.
                 false => usual / 5,
             };
@@ -103,21 +103,21 @@ impl Comparer {
             Phase::Following | Phase::Draining | Phase::Holding if acts => self.follower.follow(plan).await,
             Phase::Holding => self.follower.check(plan).await,
             Phase::Here | Phase::Returning if acts && plan.keep_source_in_step => {
-                self.keeper.keep(plan).await
+                self.topic_sync.sync(plan).await
             }
             _ => Ok(PartReport::default()),
         }
     }
 }
 
-fn unanswered(error: &Error) -> PartReport {
+fn source_error_report(error: &Error) -> PartReport {
     let reason = match error {
         Error::Unreachable { .. } | Error::Lost { .. } => "SourceUnreachable",
         _ => "SourceRefuses",
     };
     PartReport {
         waits_for: vec!["waiting for the source's topic list".to_owned()],
-        troubles: vec![stopping(reason, format!("cannot list the source's topics: {error}"))],
+        troubles: vec![blocking_trouble(reason, format!("cannot list the source's topics: {error}"))],
         ..PartReport::default()
     }
 }

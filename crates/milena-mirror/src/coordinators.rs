@@ -9,8 +9,12 @@ use std::fmt;
 use milena_coordinators::transactions::Producer;
 use milena_crds::mirror::Phase;
 
-pub use offsets::{Known, OffsetFollower, Place, Theirs, is_source_behind, offsets_to_return};
+pub use offsets::{
+    LocalOffsets, OffsetFollower, SourceOffsets, TopicPartition, is_source_behind, offsets_to_write_back,
+};
 pub use share_offsets::{ShareComparison, ShareFollower, StartOffsets};
+
+pub use crate::deprecated::coordinators::*;
 
 /// How a broker handles requests for a mirrored group or transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +49,7 @@ impl Stage {
     }
 
     /// Returns whether state from the source may be written to the local coordinators.
-    pub fn takes_copies(self) -> bool {
+    pub fn accepts_source_state(self) -> bool {
         matches!(self, Stage::Following | Stage::Draining | Stage::Holding)
     }
 }
@@ -65,7 +69,7 @@ impl fmt::Display for Stage {
 
 /// How to update a local transactional id, given its producer at the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Succession {
+pub enum ProducerAction {
     /// Leave it unchanged.
     Keep,
     /// Use the source's producer id and epoch.
@@ -75,17 +79,17 @@ pub enum Succession {
     Release,
 }
 
-impl Succession {
+impl ProducerAction {
     /// Returns the action for a transactional id. `is_final` is true during cutover, when the source's
     /// producer epoch can no longer increase.
-    pub fn of(here: Option<Producer>, there: Producer, is_final: bool) -> Succession {
+    pub fn of(here: Option<Producer>, there: Producer, is_final: bool) -> ProducerAction {
         match here {
             // A transaction may time out locally just before it does at the source, which bumps the local
             // epoch.
-            Some(here) if here.id == there.id && here.epoch >= there.epoch => Succession::Keep,
-            _ if is_final => Succession::Adopt,
-            Some(here) if here.id == there.id => Succession::Release,
-            _ => Succession::Keep,
+            Some(here) if here.id == there.id && here.epoch >= there.epoch => ProducerAction::Keep,
+            _ if is_final => ProducerAction::Adopt,
+            Some(here) if here.id == there.id => ProducerAction::Release,
+            _ => ProducerAction::Keep,
         }
     }
 }
@@ -95,16 +99,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stale_plan_lets_nothing_be_copied_or_answered() {
+    fn stale_plan_blocks_copying_and_local_handling() {
         for phase in [Phase::Following, Phase::Draining, Phase::Holding] {
-            assert!(Stage::of(phase, false).takes_copies());
+            assert!(Stage::of(phase, false).accepts_source_state());
             assert_eq!(Stage::of(phase, true), Stage::Unsure);
         }
         for is_cut in [false, true] {
-            assert!(!Stage::of(Phase::Here, is_cut).takes_copies());
-            assert!(!Stage::of(Phase::Returning, is_cut).takes_copies());
+            assert!(!Stage::of(Phase::Here, is_cut).accepts_source_state());
+            assert!(!Stage::of(Phase::Returning, is_cut).accepts_source_state());
         }
-        assert!(!Stage::Unsure.takes_copies());
+        assert!(!Stage::Unsure.accepts_source_state());
     }
 
     #[test]
@@ -112,14 +116,14 @@ mod tests {
         let producer = |id, epoch| Producer { id, epoch };
         let here = Some(producer(7, 3));
         for (here, there, before_the_cut, at_the_cut) in [
-            (here, producer(7, 3), Succession::Keep, Succession::Keep),
-            (here, producer(7, 2), Succession::Keep, Succession::Keep),
-            (here, producer(7, 4), Succession::Release, Succession::Adopt),
-            (here, producer(8, 0), Succession::Keep, Succession::Adopt),
-            (None, producer(7, 4), Succession::Keep, Succession::Adopt),
+            (here, producer(7, 3), ProducerAction::Keep, ProducerAction::Keep),
+            (here, producer(7, 2), ProducerAction::Keep, ProducerAction::Keep),
+            (here, producer(7, 4), ProducerAction::Release, ProducerAction::Adopt),
+            (here, producer(8, 0), ProducerAction::Keep, ProducerAction::Adopt),
+            (None, producer(7, 4), ProducerAction::Keep, ProducerAction::Adopt),
         ] {
-            assert_eq!(Succession::of(here, there, false), before_the_cut);
-            assert_eq!(Succession::of(here, there, true), at_the_cut);
+            assert_eq!(ProducerAction::of(here, there, false), before_the_cut);
+            assert_eq!(ProducerAction::of(here, there, true), at_the_cut);
         }
     }
 }

@@ -23,7 +23,11 @@
 //! - A topic that was cut over stays local until the user asks to mirror it again (rule 15).
 
 pub mod coordinators;
+mod deprecated;
 pub mod preflight;
 pub mod records;
 pub mod topics;
-pub mod way_back;
+pub mod write_back;
+
+#[doc(hidden)]
+pub use write_back as way_back;

@@ -12,11 +12,13 @@ mod rewrite;
 mod tests;
 mod tombstones;
 
-pub use compare::{OwnLog, is_stored};
-pub use cursor::{Answer, Cursor, Step, Taken};
+pub use compare::{LocalLog, is_stored};
+pub use cursor::{Cursor, FetchedPartition, NewBatches, Step};
 pub use fault::{Fault, Faults};
 pub use lag::LagClock;
 pub use open_transactions::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions};
-pub use ready::{Ends, Fingerprint, Readiness, Sighting};
+pub use ready::{EndOffsets, Fingerprint, Readiness, SourceWriteCheck};
 pub use rewrite::rewrite;
 pub use tombstones::first_gap;
+
+pub use crate::deprecated::records::*;

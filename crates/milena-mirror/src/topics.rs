@@ -1,10 +1,10 @@
 //! Compares the source's topics with the local ones.
 
+pub mod acls;
 pub mod claims;
+pub mod configs;
 pub mod deletions;
-pub mod first_acls;
-pub mod rights;
-pub mod settings;
+pub mod describe_acls_v0;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
@@ -23,6 +23,8 @@ use milena_crds::{
     names,
 };
 use uuid::Uuid;
+
+pub use crate::deprecated::topics::*;
 
 /// Maximum number of items that a message lists.
 const MAX_NAMED: usize = 5;
@@ -137,7 +139,7 @@ pub enum Difference<'a> {
 
 /// Returns whether a mirror's patterns select a topic. A wildcard does not match a vendor's internal topic.
 #[must_use]
-pub fn is_taken_by(plan: &MirrorPlan, name: &str) -> bool {
+pub fn selects_topic(plan: &MirrorPlan, name: &str) -> bool {
     let is_kafkas =
         names::is_internal(name) || matches!(name, "__cluster_metadata" | "__remote_log_metadata");
     let is_wanted = !vendors::is_vendor_topic(name) || plan.topics.literals().any(|literal| literal == name);
@@ -169,7 +171,7 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<Trouble> 
          another mirror again, list it in the annotation {}",
         names::RECLAIM_TOPICS
     );
-    Some(told("TopicsCutOver", message))
+    Some(warning_trouble("TopicsCutOver", message))
 }
 
 /// Returns the report for a mirror that has topics, none of which is known to follow it. Its plan may come from a backup
@@ -203,10 +205,10 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
             "the source has this cluster's own id, {}: point spec.source.bootstrapServers at a different cluster",
             listing.cluster
         );
-        return Err(stopping("SourceIsThisCluster", message));
+        return Err(blocking_trouble("SourceIsThisCluster", message));
     }
     let ours =
-        image.topics.values().filter(|topic| belongs_to(plan, topic) && is_taken_by(plan, &topic.name));
+        image.topics.values().filter(|topic| belongs_to(plan, topic) && selects_topic(plan, &topic.name));
     match ours.filter_map(|topic| topic.origin.as_ref()).find(|origin| origin.cluster != listing.cluster) {
         None => Ok(()),
         Some(origin) => {
@@ -216,7 +218,7 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
                  delete their KafkaTopics to mirror the new cluster",
                 listing.cluster, origin.cluster
             );
-            Err(stopping("SourceMadeAnew", message))
+            Err(blocking_trouble("SourceMadeAnew", message))
         }
     }
 }
@@ -233,7 +235,7 @@ pub fn compare<'a>(
     check_source(plan, image, listing)?;
     let listed = listing.topics.keys().filter_map(|name| compare_listed(plan, image, listing, name));
     let unlisted = image.topics.values().filter_map(|topic| {
-        let is_taken = is_taken_by(plan, &topic.name);
+        let is_taken = selects_topic(plan, &topic.name);
         if !topic.follows(&plan.name) || is_taken && listing.topics.contains_key(&*topic.name) {
             return None;
         }
@@ -254,7 +256,7 @@ pub fn compare_listed<'a>(
     listing: &'a Listing,
     name: &'a str,
 ) -> Option<Difference<'a>> {
-    if !is_taken_by(plan, name) {
+    if !selects_topic(plan, name) {
         return None;
     }
     let Some(there) = listing.topic(name) else { return Some(Difference::Unsettled(name)) };
@@ -309,13 +311,13 @@ pub fn replicas_here(image: &ClusterImage, there: &SourceTopic) -> Option<usize>
 
 /// Returns a trouble that prevents a cutover, because the cutover would lose or corrupt data.
 #[must_use]
-pub fn stopping(reason: &str, message: String) -> Trouble {
+pub fn blocking_trouble(reason: &str, message: String) -> Trouble {
     Trouble { reason: reason.to_owned(), message, stops_cut: true }
 }
 
 /// Returns a trouble that is reported but does not prevent a cutover.
 #[must_use]
-pub fn told(reason: &str, message: String) -> Trouble {
+pub fn warning_trouble(reason: &str, message: String) -> Trouble {
     Trouble { reason: reason.to_owned(), message, stops_cut: false }
 }
 
@@ -331,7 +333,7 @@ pub fn first_few(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 
 /// Keeps the first few troubles of each reason, because thousands of topics may have the same problem.
 #[must_use]
-pub fn shorten(mut troubles: Vec<Trouble>) -> Vec<Trouble> {
+pub fn limit_per_reason(mut troubles: Vec<Trouble>) -> Vec<Trouble> {
     troubles.sort();
     troubles.dedup();
     let shortened = troubles.chunk_by(|one, other| one.reason == other.reason).flat_map(|same| {

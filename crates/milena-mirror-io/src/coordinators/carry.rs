@@ -15,14 +15,16 @@ use milena_coordinators::transactions::{PlaceholderKind, Producer};
 use milena_crds::mirror::{MirrorPlan, PartReport, Phase, Trouble};
 use milena_mirror::{
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
-    topics::{first_few, told},
+    topics::{first_few, warning_trouble},
 };
 use milena_node::coordinators::OFFSETS_TOPIC;
 use milena_replicas::{Partition, clock::now_ms};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::{Kind, Relay, commits::is_being_ended, follow::Unfinished, link::Link};
+use super::{
+    CoordinatorKind, CoordinatorProxy, commits::is_being_ended, follow::Unfinished, link::CoordinatorLink,
+};
 use crate::{Mirror, records::Slot};
 
 /// Name of this task in the mirror's report.
@@ -42,7 +44,7 @@ const SLOW_END_MS: i64 = 2_000;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Carrier {
-    link: Arc<Link>,
+    link: Arc<CoordinatorLink>,
     /// Why a round would fail, and when that was last seen.
     finding: Option<(String, Instant)>,
     source_asked: Option<Instant>,
@@ -59,7 +61,10 @@ struct Snapshot {
 
 /// Returns the task that carries open transactions. It runs until it is dropped. Call [`super::follow`] for
 /// the mirror first.
-pub fn carry_transactions(relay: &Relay, mirror: &Arc<Mirror>) -> impl Future<Output = ()> + use<> {
+pub fn carry_transactions(
+    relay: &CoordinatorProxy,
+    mirror: &Arc<Mirror>,
+) -> impl Future<Output = ()> + use<> {
     mirror.expect_part(PART);
     let (link, mut plans) = (relay.link(&mirror.name), mirror.plan_changes());
     async move {
@@ -81,7 +86,7 @@ pub fn carry_transactions(relay: &Relay, mirror: &Arc<Mirror>) -> impl Future<Ou
     }
 }
 
-async fn recover_commits(link: &Link) {
+async fn recover_commits(link: &CoordinatorLink) {
     loop {
         let mut in_doubt = slow_ends(link, 0);
         in_doubt.retain(|(_, is_in_doubt)| *is_in_doubt);
@@ -94,13 +99,13 @@ async fn recover_commits(link: &Link) {
 
 /// Returns the ids whose transaction this broker has been ending for at least `age_ms`, and whether each
 /// outcome is in doubt.
-fn slow_ends(link: &Link, age_ms: i64) -> Vec<(Arc<str>, bool)> {
+fn slow_ends(link: &CoordinatorLink, age_ms: i64) -> Vec<(Arc<str>, bool)> {
     let (image, now, mut found) = (link.image(), now_ms(), Vec::new());
     link.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
         let slow = here.list().filter(|(id, one)| {
             is_being_ended(one)
                 && now.saturating_sub(one.updated_ms).max(0) >= age_ms
-                && link.owns(&image, Kind::Transaction, id)
+                && link.owns(&image, CoordinatorKind::Transaction, id)
                 && link.concerns_source(&image, &one.partitions)
         });
         found.extend(slow.map(|(id, one)| (id.clone(), one.is_in_doubt)));
@@ -161,7 +166,7 @@ impl Carrier {
                 names(&in_doubt)
             );
             report.waits_for.push(message.clone());
-            report.troubles.push(told("CommitsInDoubt", message));
+            report.troubles.push(warning_trouble("CommitsInDoubt", message));
         }
         if !decided.is_empty() {
             report.waits_for.push(format!(

@@ -12,9 +12,9 @@ use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::new_producer_id;
 
 use super::{
-    Kind, NotPassed,
+    CoordinatorKind, NotProxied,
     follow::Unfinished,
-    link::Link,
+    link::CoordinatorLink,
     transactions::{PLAIN_END, probe},
 };
 
@@ -32,7 +32,7 @@ const NOT_OPEN: [ResponseError; 5] = [
 /// An exclusive lock on ending the transaction of an id. Without it, a repeated commit could reach the source
 /// after the producer has begun its next transaction.
 pub struct EndingLock<'a> {
-    link: &'a Link,
+    link: &'a CoordinatorLink,
     id: &'a str,
 }
 
@@ -54,19 +54,19 @@ fn commit_request(id: &str, producer: Producer, generation: Generation) -> End {
     End { id: id.to_owned(), producer, is_commit: true, generation, new_id: new_producer_id() }
 }
 
-fn is_not_open(error: NotPassed) -> bool {
-    NOT_OPEN.into_iter().any(|code| error == NotPassed::from(code))
+fn is_not_open(error: NotProxied) -> bool {
+    NOT_OPEN.into_iter().any(|code| error == NotProxied::from(code))
 }
 
-impl Link {
+impl CoordinatorLink {
     /// Takes the lock for an id. Fails with a retriable error while another task is ending the transaction.
-    pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotPassed> {
+    pub fn lock_ending<'a>(&'a self, id: &'a str) -> Result<EndingLock<'a>, NotProxied> {
         let is_free = self.ending.lock().insert(id.to_owned());
         is_free.then(|| EndingLock { link: self, id }).ok_or(ResponseError::ConcurrentTransactions.into())
     }
 
     /// Commits an open transaction in both clusters. Returns the producer's next epoch, if the source gave it one.
-    pub async fn commit(&self, lock: &EndingLock<'_>, asked: &End) -> Result<Option<Producer>, NotPassed> {
+    pub async fn commit(&self, lock: &EndingLock<'_>, asked: &End) -> Result<Option<Producer>, NotProxied> {
         self.change(
             lock.id,
             Box::new(|here, token, now_ms, effects| here.begin_commit(asked, token, now_ms, effects)),
@@ -80,12 +80,12 @@ impl Link {
     }
 
     /// Completes an earlier commit of this id, if one is in doubt.
-    pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotPassed> {
+    pub async fn resolve_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         // A decided transaction is not in doubt, and its markers may depend on the request that the caller is about to proxy.
         if self.look_up(lock.id).await?.is_some_and(|here| here.state.is_ending()) {
             return Ok(());
         }
-        let Some(here) = self.look_at_rest(lock.id).await?.filter(|here| here.is_in_doubt) else {
+        let Some(here) = self.look_up_settled(lock.id).await?.filter(|here| here.is_in_doubt) else {
             return Ok(());
         };
         let end = commit_request(lock.id, here.producer, here.generation);
@@ -101,17 +101,17 @@ impl Link {
     }
 
     /// Sends the commit to the source. Returns the producer's next epoch, if the source gave it one.
-    async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotPassed> {
+    async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotProxied> {
         // The source recognizes a repeated request only in a version with the same effect on the epoch.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
-        let mut call = self.call(Kind::Transaction, &end.id).await?;
+        let mut call = self.call(CoordinatorKind::Transaction, &end.id).await?;
         let response = call.ask(&probe(&end.id, end.producer).with_committed(true), version).await?;
         call.check(response.error_code)?;
         let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
         Ok(Some(next).filter(|next| next.id >= 0 && *next != end.producer))
     }
 
-    async fn commit_here(&self, mut end: End, next: Option<Producer>) -> Result<(), NotPassed> {
+    async fn commit_here(&self, mut end: End, next: Option<Producer>) -> Result<(), NotProxied> {
         end.generation = if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
         end.new_id = next.map_or(end.new_id, |next| next.id);
         self.change(&end.id, Box::new(|here, token, now_ms, effects| here.end(&end, token, now_ms, effects)))
@@ -119,7 +119,7 @@ impl Link {
         Ok(())
     }
 
-    async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotPassed> {
+    async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         let (id, transactions) = (Arc::from(lock.id), &self.relay.coordinators.transactions);
         Ok(transactions.with(lock.id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?)
     }
@@ -131,17 +131,17 @@ impl Link {
         lock: &EndingLock<'_>,
         producer: Producer,
         version: i16,
-    ) -> Result<(), NotPassed> {
-        let mut call = self.call(Kind::Transaction, lock.id).await?;
+    ) -> Result<(), NotProxied> {
+        let mut call = self.call(CoordinatorKind::Transaction, lock.id).await?;
         let response = call.ask(&probe(lock.id, producer), version).await?;
         call.check(response.error_code).or_else(|error| if is_not_open(error) { Ok(()) } else { Err(error) })
     }
 
     /// Completes a commit that is in doubt and whose producer may be gone. After a cutover without the source, the commit
     /// takes effect here: the producer asked for it, and all its acknowledged records are in this cluster.
-    pub async fn recover_commit(&self, id: &str) -> Result<(), NotPassed> {
+    pub async fn recover_commit(&self, id: &str) -> Result<(), NotProxied> {
         let lock = self.lock_ending(id)?;
-        if self.stage().takes_copies() {
+        if self.stage().accepts_source_state() {
             return self.resolve_commit(&lock).await;
         }
         if matches!(self.stage(), Stage::Here | Stage::Returning) {
@@ -179,7 +179,7 @@ impl Link {
                 End { is_commit: is_committed, ..commit_request(id, before.producer, Generation::First) };
             let ended =
                 self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                    match here.describe(id) == Some(before) && self.stage().takes_copies() {
+                    match here.describe(id) == Some(before) && self.stage().accepts_source_state() {
                         true if is_same => here.end(&end, token, now_ms, effects),
                         true => here.abort(&id.into(), now_ms, effects),
                         false => {}

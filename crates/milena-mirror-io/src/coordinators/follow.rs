@@ -10,7 +10,7 @@ use milena_coordinators::transactions::State;
 use milena_crds::mirror::{Blocker, MirrorPlan, PartReport, Phase, ReadyPartition, Trouble};
 use milena_mirror::{
     coordinators::{OffsetFollower, Stage},
-    topics::{first_few, stopping},
+    topics::{blocking_trouble, first_few},
 };
 use milena_node::{
     coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
@@ -20,7 +20,10 @@ use milena_replicas::clock::now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::{Kind, Relay, follow_groups::keep_first, link::Link, share_groups::ShareGroups};
+use super::{
+    CoordinatorKind, CoordinatorProxy, follow_groups::keep_first_error, link::CoordinatorLink,
+    share_groups::ShareGroups,
+};
 use crate::Mirror;
 
 /// Name of this task in the mirror's report.
@@ -34,7 +37,7 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// source.
 const LATE_SURVEY_INTERVAL: Duration = Duration::from_secs(15);
 /// Interval between attempts while client requests are held.
-const CUT_INTERVAL: Duration = Duration::from_millis(10);
+const ROUND_INTERVAL: Duration = Duration::from_millis(10);
 /// Age in milliseconds at which an open transaction keeps a failback round from starting, or ends the round.
 const LONG_TRANSACTION_MS: i64 = 1_000;
 /// Time for which a long transaction keeps a round from starting after it was last seen. Its producer usually begins the next
@@ -48,31 +51,34 @@ const NAMED_GROUPS: usize = 10;
 pub struct Unfinished {
     pub reason: String,
     /// Whether the failure persists until a user intervenes.
-    pub is_refused: bool,
+    pub needs_user_action: bool,
 }
 
 impl Unfinished {
     pub fn because(reason: impl Into<String>) -> Unfinished {
-        Unfinished { reason: reason.into(), is_refused: false }
+        Unfinished { reason: reason.into(), needs_user_action: false }
     }
 }
 
 impl From<milena_admin::Error> for Unfinished {
     fn from(error: milena_admin::Error) -> Self {
-        Unfinished { reason: error.to_string(), is_refused: error.kafka().is_some() && !error.is_retriable() }
+        Unfinished {
+            reason: error.to_string(),
+            needs_user_action: error.kafka().is_some() && !error.is_retriable(),
+        }
     }
 }
 
 /// The state that the task keeps between steps.
 struct Follower {
-    link: Arc<Link>,
+    link: Arc<CoordinatorLink>,
     offsets: OffsetFollower,
     shares: ShareGroups,
     /// Groups whose offsets a failback could not write to the source.
     failback_blockers: Vec<Blocker>,
     orphans: Orphans,
     /// Groups with members that are connected to the source.
-    left_behind: Vec<String>,
+    groups_with_source_members: Vec<String>,
     /// The persistent error that keeps offsets from being mirrored.
     refusal: Option<String>,
     surveyed: Option<Instant>,
@@ -83,16 +89,16 @@ struct Follower {
 }
 
 /// Returns the task that syncs groups and transactional ids. It runs until it is dropped.
-pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
+pub fn follow(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> impl Future<Output = ()> {
     mirror.expect_part(PART);
     let mut plans = mirror.plan_changes();
     let mut follower = Follower {
-        link: Link::new(relay, mirror),
+        link: CoordinatorLink::new(relay, mirror),
         offsets: OffsetFollower::default(),
         shares: ShareGroups::default(),
         failback_blockers: Vec::new(),
         orphans: Orphans::default(),
-        left_behind: Vec::new(),
+        groups_with_source_members: Vec::new(),
         refusal: None,
         surveyed: None,
         ready: None,
@@ -116,7 +122,7 @@ pub fn follow(relay: Arc<Relay>, mirror: Arc<Mirror>) -> impl Future<Output = ()
 
 impl Follower {
     async fn act_on(&mut self, plan: &MirrorPlan) {
-        let stage_of = |link: &Link| link.relay.stage(&link.image(), plan);
+        let stage_of = |link: &CoordinatorLink| link.relay.stage(&link.image(), plan);
         let waits = matches!(stage_of(&self.link), Stage::Draining | Stage::Holding | Stage::Returning);
         self.report(plan, waits.then(|| "waiting for the source's coordinators".to_owned()));
         loop {
@@ -131,13 +137,14 @@ impl Follower {
             if let Some(Unfinished { reason, .. }) = &unfinished {
                 debug!(mirror = plan.name, %stage, reason, "groups and transactions are not in sync yet");
             }
-            self.refusal = unfinished.as_ref().filter(|why| why.is_refused).map(|why| why.reason.clone());
+            self.refusal =
+                unfinished.as_ref().filter(|why| why.needs_user_action).map(|why| why.reason.clone());
             let holds = matches!(stage, Stage::Draining | Stage::Holding | Stage::Returning);
             self.report(plan, unfinished.filter(|_| holds).map(|why| why.reason));
             let (least, most) = OFFSETS_INTERVALS;
             sleep(match stage {
                 Stage::Following => (began.elapsed() * 10).clamp(least, most),
-                _ if holds && self.refusal.is_none() => CUT_INTERVAL,
+                _ if holds && self.refusal.is_none() => ROUND_INTERVAL,
                 _ => least,
             })
             .await;
@@ -170,15 +177,17 @@ impl Follower {
         let mut troubles = self.link.troubles();
         let long_transactions = self.check_long_transactions(plan);
         if plan.phase == Phase::Returning {
-            troubles.extend(long_transactions.clone().map(|message| stopping("TransactionsOpen", message)));
+            troubles.extend(
+                long_transactions.clone().map(|message| blocking_trouble("TransactionsOpen", message)),
+            );
         }
         troubles.extend(self.refusal.iter().map(|refusal| Trouble {
             reason: "GroupsNotFollowing".to_owned(),
             message: format!("cannot mirror groups or transactions: {refusal}"),
             stops_cut: true,
         }));
-        if !self.left_behind.is_empty() {
-            let mut names: Vec<&str> = self.left_behind.iter().map(String::as_str).collect();
+        if !self.groups_with_source_members.is_empty() {
+            let mut names: Vec<&str> = self.groups_with_source_members.iter().map(String::as_str).collect();
             if names.len() > NAMED_GROUPS {
                 names.splice(NAMED_GROUPS.., ["and others"]);
             }
@@ -231,9 +240,9 @@ impl Follower {
         self.ensure_topics().await?;
         let groups = self.link.locate_groups().await?;
         let mut followed = self.link.follow_offsets(&groups, Some(&mut self.offsets)).await;
-        keep_first(&mut followed, self.shares.follow(&self.link, &groups, false).await);
+        keep_first_error(&mut followed, self.shares.follow(&self.link, &groups, false).await);
         if self.is_survey_due(SURVEY_INTERVAL) {
-            self.left_behind = self.link.survey_members(&groups).await?;
+            self.groups_with_source_members = self.link.survey_members(&groups).await?;
             // A failure is reported during cutover. Until then, only a cutover without the source depends on
             // this step.
             let _ = self.link.follow_transactional_ids(Stage::Following).await;
@@ -260,20 +269,20 @@ impl Follower {
             Stage::Returning => {
                 self.check_transactions_ended().await?;
                 link.offsets_frozen_in.store(plan.round, Ordering::SeqCst);
-                self.failback_blockers = link.return_offsets().await?;
+                self.failback_blockers = link.write_back_offsets().await?;
             }
             Stage::Holding => {
                 let groups = async {
                     let groups = link.locate_groups().await?;
-                    let (followed, shares, left_behind) = tokio::join!(
+                    let (followed, shares, groups_with_source_members) = tokio::join!(
                         link.follow_offsets(&groups, None),
                         self.shares.follow(&link, &groups, true),
                         link.survey_members(&groups)
                     );
-                    followed.and(shares).and(groups.complete).and(left_behind)
+                    followed.and(shares).and(groups.complete).and(groups_with_source_members)
                 };
                 let (groups, transactions) = tokio::join!(groups, link.follow_transactional_ids(stage));
-                self.left_behind = groups?;
+                self.groups_with_source_members = groups?;
                 transactions?;
             }
             _ => link.follow_transactional_ids(stage).await?,
@@ -294,7 +303,9 @@ impl Follower {
         }
         match ids.is_empty() {
             true => Ok(()),
-            false => Err(Unfinished::because(format!("these transactions are still open: {}", first_few(&ids)))),
+            false => {
+                Err(Unfinished::because(format!("these transactions are still open: {}", first_few(&ids))))
+            }
         }
     }
 
@@ -309,14 +320,16 @@ impl Follower {
             coordinators.groups.act_on_each(&mut |here, now_ms, effects| {
                 let image = link.image();
                 let groups: Vec<String> = here.list().map(|group| group.group_id).collect();
-                for group_id in groups.iter().filter(|id| super::plan_of(&image, Kind::Group, id).is_none()) {
+                for group_id in
+                    groups.iter().filter(|id| super::plan_of(&image, CoordinatorKind::Group, id).is_none())
+                {
                     here.resume_copy(group_id, now_ms, effects);
                 }
             });
             self.ready = loaded;
         }
         if plan.without_source {
-            self.left_behind.clear();
+            self.groups_with_source_members.clear();
             self.orphans.abort(coordinators, &plan.name).await;
         }
         let interval = if plan.keep_source_in_step { SURVEY_INTERVAL } else { LATE_SURVEY_INTERVAL };
@@ -331,7 +344,7 @@ impl Follower {
                 Ok::<_, Unfinished>((occupied, blockers))
             };
             // The source may be shut down by now. A failback checks again.
-            (self.left_behind, self.failback_blockers) = surveyed.await.unwrap_or_default();
+            (self.groups_with_source_members, self.failback_blockers) = surveyed.await.unwrap_or_default();
         }
         Ok(())
     }

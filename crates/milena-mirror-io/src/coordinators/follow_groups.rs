@@ -11,21 +11,21 @@ use kafka_protocol::messages::{
 };
 use milena_admin::{Connection, Topics};
 use milena_coordinators::groups::{Error, OffsetChange, Told, classic::State};
-use milena_mirror::coordinators::{Known, OffsetFollower, Theirs};
+use milena_mirror::coordinators::{LocalOffsets, OffsetFollower, SourceOffsets};
 use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
 use milena_protocol::messages::StreamsGroupDescribeRequest;
 use milena_replicas::clock::now_ms;
 
 use super::{
-    Kind, NotPassed,
+    CoordinatorKind, NotProxied,
     follow::Unfinished,
-    link::{Link, check},
+    link::{CoordinatorLink, check},
     members::lacks_consumer_group,
-    offsets::{Wanted, fetch},
+    offsets::{OffsetQuery, fetch},
     share_groups::SourceShareGroup,
     text,
 };
-use crate::topics::ask::is_transient;
+use crate::topics::requests::is_transient;
 
 /// Maximum number of groups per request, or of concurrent requests if the source needs one per group.
 const GROUPS_AT_A_TIME: usize = 200;
@@ -45,7 +45,7 @@ pub struct Groups {
 pub struct Group {
     pub id: String,
     /// The committed offsets of mirrored topics.
-    pub offsets: Known,
+    pub offsets: LocalOffsets,
     pub has_undecided_offsets: bool,
     members: Vec<String>,
     is_empty_at_source: bool,
@@ -57,7 +57,7 @@ pub struct Group {
 pub struct Member {
     pub id: String,
     /// Whether the member is, or was, connected through this cluster.
-    pub is_passed_on: bool,
+    pub is_proxied: bool,
     pub protocol: Protocol,
 }
 
@@ -70,15 +70,15 @@ pub enum Protocol {
 }
 
 /// Keeps the first error, unless a later one is the first that needs user action.
-pub fn keep_first(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
+pub fn keep_first_error(kept: &mut Result<(), Unfinished>, next: Result<(), Unfinished>) {
     if let Err(next) = next
-        && kept.as_ref().err().is_none_or(|kept| next.is_refused && !kept.is_refused)
+        && kept.as_ref().err().is_none_or(|kept| next.needs_user_action && !kept.needs_user_action)
     {
         *kept = Err(next);
     }
 }
 
-impl Link {
+impl CoordinatorLink {
     /// Finds the groups of both clusters. A source may omit idle groups from its list, so its coordinators
     /// are also queried for the groups that exist locally, that it listed earlier, or that `spec.groups`
     /// names in full.
@@ -92,7 +92,7 @@ impl Link {
         let (image, mut here) = (self.image(), self.groups_here());
         let is_ours = |id: &str| {
             coordinator_of(&image, OFFSETS_TOPIC, id) == Some(self.relay.node.id)
-                && self.owns(&image, Kind::Group, id)
+                && self.owns(&image, CoordinatorKind::Group, id)
         };
         let (mut listed, mut is_list_complete) = (BTreeMap::new(), true);
         for (broker, answer) in
@@ -104,7 +104,7 @@ impl Link {
                 is_list_complete = false;
                 // Literal names need no list.
                 if plan.groups.has_wildcard() || is_transient(&error) {
-                    keep_first(&mut found.complete, Err(error.into()));
+                    keep_first_error(&mut found.complete, Err(error.into()));
                 }
                 Vec::new()
             });
@@ -140,16 +140,16 @@ impl Link {
         }
         for mut group in here.into_values() {
             group.is_unlisted = is_list_complete;
-            match self.find_coordinator(Kind::Group, &group.id).await {
+            match self.find_coordinator(CoordinatorKind::Group, &group.id).await {
                 Ok(broker) => found.by_broker.entry(broker).or_default().push(group),
-                Err(error) => keep_first(&mut found.complete, Err(error.into())),
+                Err(error) => keep_first_error(&mut found.complete, Err(error.into())),
             }
         }
         Ok(found)
     }
 
     /// Forgets an unlisted group that has no offsets at the source, and warns about one that has.
-    fn track_unlisted(&self, group_id: &str, theirs: &Theirs) {
+    fn track_unlisted(&self, group_id: &str, theirs: &SourceOffsets) {
         let mut unlisted = self.unlisted.lock();
         if theirs.values().all(|there| there.error.is_none() && there.offset < 0) {
             unlisted.remove(group_id);
@@ -163,7 +163,7 @@ impl Link {
                 "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
                  list every group by its full name in spec.groups"
             );
-            self.tell("IdleGroupsNotListed", message);
+            self.report_trouble("IdleGroupsNotListed", message);
         }
     }
 
@@ -172,7 +172,10 @@ impl Link {
     fn groups_here(&self) -> BTreeMap<String, Group> {
         let (image, mut groups) = (self.image(), BTreeMap::new());
         self.relay.coordinators.groups.act_on_each(&mut |here, _, _| {
-            for id in here.list().map(|group| group.group_id).filter(|id| self.owns(&image, Kind::Group, id))
+            for id in here
+                .list()
+                .map(|group| group.group_id)
+                .filter(|id| self.owns(&image, CoordinatorKind::Group, id))
             {
                 let offsets = here.committed(&id).filter(|(topic, ..)| self.topic(&image, topic).is_some());
                 let group = Group {
@@ -201,15 +204,15 @@ impl Link {
         groups: &'a Groups,
         stable: bool,
         outcome: &mut Result<(), Unfinished>,
-    ) -> Vec<(i32, &'a Group, Theirs)> {
+    ) -> Vec<(i32, &'a Group, SourceOffsets)> {
         let asked =
             groups.by_broker.iter().map(|(broker, groups)| self.fetch_offsets_at(*broker, groups, stable));
         let answers = join_all(asked.collect::<Vec<_>>()).await;
         let (image, mut fetched) = (self.image(), Vec::new());
         for ((broker, groups), answers) in groups.by_broker.iter().zip(answers) {
             let answers = answers.unwrap_or_else(|error| {
-                groups.iter().for_each(|group| self.forget_coordinator(Kind::Group, &group.id));
-                keep_first(outcome, Err(error.into()));
+                groups.iter().for_each(|group| self.forget_coordinator(CoordinatorKind::Group, &group.id));
+                keep_first_error(outcome, Err(error.into()));
                 Vec::new()
             });
             for (group, (code, mut theirs)) in groups.iter().zip(answers) {
@@ -220,8 +223,11 @@ impl Link {
                     theirs.retain(|(topic, _), _| self.topic(&image, topic).is_some());
                     fetched.push((*broker, group, theirs));
                 } else {
-                    self.forget_coordinator(Kind::Group, &group.id);
-                    keep_first(outcome, check(code, &format!("group {}", group.id)).map_err(Into::into));
+                    self.forget_coordinator(CoordinatorKind::Group, &group.id);
+                    keep_first_error(
+                        outcome,
+                        check(code, &format!("group {}", group.id)).map_err(Into::into),
+                    );
                 }
             }
         }
@@ -233,12 +239,12 @@ impl Link {
         broker: i32,
         groups: &[Group],
         stable: bool,
-    ) -> milena_admin::Result<Vec<(i16, Theirs)>> {
+    ) -> milena_admin::Result<Vec<(i16, SourceOffsets)>> {
         let (connection, mut answers) = (self.connect(broker).await?, Vec::new());
         for groups in groups.chunks(GROUPS_AT_A_TIME) {
-            let wanted: Vec<Wanted<'_>> = groups
+            let wanted: Vec<OffsetQuery<'_>> = groups
                 .iter()
-                .map(|group| Wanted { group_id: &group.id, member: (None, -1), topics: None })
+                .map(|group| OffsetQuery { group_id: &group.id, member: (None, -1), topics: None })
                 .collect();
             answers.extend(fetch(&connection, &wanted, stable).await?);
         }
@@ -259,7 +265,7 @@ impl Link {
             let mut others =
                 theirs.iter().filter(|(place, _)| !carried.contains(&group.id, &place.0, place.1));
             if let Some(error) = others.find_map(|(_, there)| there.error) {
-                keep_first(
+                keep_first_error(
                     &mut outcome,
                     check(error.code(), &format!("group {}", group.id)).map_err(Into::into),
                 );
@@ -281,7 +287,7 @@ impl Link {
             None => HashMap::new(),
         };
         changed.iter_mut().for_each(|(_, changes)| changes.retain(|change| same.contains(&*change.topic)));
-        keep_first(&mut outcome, self.verify_offsets(&mut changed).await);
+        keep_first_error(&mut outcome, self.verify_offsets(&mut changed).await);
         let mut writes = Vec::new();
         for (group, mut changes) in changed {
             if let Some(follower) = &mut follower {
@@ -290,7 +296,7 @@ impl Link {
             }
             writes.extend((!changes.is_empty()).then(|| self.copy_offsets(&group.id, changes)));
         }
-        join_all(writes).await.into_iter().for_each(|written| keep_first(&mut outcome, written));
+        join_all(writes).await.into_iter().for_each(|written| keep_first_error(&mut outcome, written));
         outcome
     }
 
@@ -303,12 +309,12 @@ impl Link {
         );
         match copied.await {
             Ok(_) => Ok(()),
-            Err(NotPassed::Failed(code)) if code == Error::GroupIdNotFound.code() => {
+            Err(NotProxied::Failed(code)) if code == Error::GroupIdNotFound.code() => {
                 let reason = format!(
                     "group {group_id} is a share group here and a consumer group at the source. Delete it here, or add \
                      \"!{group_id}\" to spec.groups"
                 );
-                Err(Unfinished { reason, is_refused: true })
+                Err(Unfinished { reason, needs_user_action: true })
             }
             Err(_) => Err(Unfinished::because(format!("offsets of group {group_id} are being written"))),
         }
@@ -339,7 +345,7 @@ impl Link {
     /// Removes members that the source has dropped from the local group copies. Returns the groups that have
     /// members connected directly to the source.
     pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
-        let mut left_behind = Vec::new();
+        let mut groups_with_source_members = Vec::new();
         for (broker, groups) in &groups.by_broker {
             let asked: Vec<&Group> = groups
                 .iter()
@@ -351,8 +357,8 @@ impl Link {
                 let mut described = described.await?;
                 for group in groups {
                     let Some(members) = described.remove(&group.id) else { continue };
-                    left_behind
-                        .extend(members.iter().any(|member| !member.is_passed_on).then(|| group.id.clone()));
+                    groups_with_source_members
+                        .extend(members.iter().any(|member| !member.is_proxied).then(|| group.id.clone()));
                     let there: BTreeSet<&String> = members.iter().map(|member| &member.id).collect();
                     let gone: Vec<String> =
                         group.members.iter().filter(|id| !there.contains(id)).cloned().collect();
@@ -363,8 +369,8 @@ impl Link {
                 }
             }
         }
-        left_behind.sort_unstable();
-        Ok(left_behind)
+        groups_with_source_members.sort_unstable();
+        Ok(groups_with_source_members)
     }
 
     /// Returns the members of each group that the source broker can describe.
@@ -376,7 +382,7 @@ impl Link {
         let (source, connection) = (self.mirror.source().await?, self.connect(broker).await?);
         let member = |id: &str, client_id: &str, protocol| Member {
             id: id.to_owned(),
-            is_passed_on: client_id == source.config().client_id,
+            is_proxied: client_id == source.config().client_id,
             protocol,
         };
         let request = DescribeGroupsRequest::default()

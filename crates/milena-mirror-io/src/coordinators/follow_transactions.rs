@@ -13,15 +13,15 @@ use kafka_protocol::{
 };
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Adopt, Error, Producer, State, Topics, Transaction};
-use milena_mirror::coordinators::{Stage, Succession};
+use milena_mirror::coordinators::{ProducerAction, Stage};
 use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, new_producer_id};
 
 use super::{
-    Kind,
+    CoordinatorKind,
     commits::is_being_ended,
     follow::Unfinished,
-    follow_groups::keep_first,
-    link::{Link, check},
+    follow_groups::keep_first_error,
+    link::{CoordinatorLink, check},
     transactions::{adoption, probe},
 };
 
@@ -35,18 +35,18 @@ const PROBE_VERSION: i16 = 0;
 /// The local producer of each id, read before the request to the source.
 type Producers = BTreeMap<Arc<str>, Producer>;
 /// The local transactions that involve the source, read before the request to the source.
-type Open = BTreeMap<Arc<str>, Transaction>;
+type OpenTransactions = BTreeMap<Arc<str>, Transaction>;
 
-impl Link {
+impl CoordinatorLink {
     /// Syncs the transactional ids with the source. From `Draining` on, this succeeds only when no proxied
     /// transaction is between its decision and its markers. In `Holding`, it copies all of the source's ids.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         // Read the count before the ids: a request that is no longer counted has already updated its id.
-        let is_under_way = self.transactions_under_way.load(Ordering::SeqCst) > 0;
-        let (image, mut here, mut open) = (self.image(), Producers::new(), Open::new());
+        let is_in_flight = self.transactions_in_flight.load(Ordering::SeqCst) > 0;
+        let (image, mut here, mut open) = (self.image(), Producers::new(), OpenTransactions::new());
         self.relay.coordinators.transactions.act_on_each(&mut |coordinator, _, _| {
             for (id, transaction) in
-                coordinator.list().filter(|(id, _)| self.owns(&image, Kind::Transaction, id))
+                coordinator.list().filter(|(id, _)| self.owns(&image, CoordinatorKind::Transaction, id))
             {
                 if self.concerns_source(&image, &transaction.partitions) {
                     open.insert(id.clone(), transaction.clone());
@@ -60,8 +60,10 @@ impl Link {
             Some((id, _)) => {
                 return Err(Unfinished::because(format!("the transaction of {id} is being ended")));
             }
-            None if is_under_way => {
-                return Err(Unfinished::because("waiting for the source to respond to a transactional producer"));
+            None if is_in_flight => {
+                return Err(Unfinished::because(
+                    "waiting for the source to respond to a transactional producer",
+                ));
             }
             None => {}
         }
@@ -80,7 +82,7 @@ impl Link {
             check(listed.error_code, "the list of transactions")?;
             let is_new_here = |id: &str| {
                 coordinator_of(&image, TRANSACTIONS_TOPIC, id) == Some(self.relay.node.id)
-                    && self.owns(&image, Kind::Transaction, id)
+                    && self.owns(&image, CoordinatorKind::Transaction, id)
                     && !id.starts_with(OWN_IDS)
             };
             let mut ids: Vec<_> =
@@ -92,7 +94,7 @@ impl Link {
                 false => here.contains_key(id.as_str()) || (takes_over && is_new_here(id)),
             });
             for ids in ids.chunks(IDS_AT_A_TIME) {
-                keep_first(
+                keep_first_error(
                     &mut outcome,
                     self.compare_producers(broker, ids.to_vec(), &here, &open, stage).await,
                 );
@@ -106,7 +108,7 @@ impl Link {
         broker: i32,
         ids: Vec<TransactionalId>,
         here: &Producers,
-        open: &Open,
+        open: &OpenTransactions,
         stage: Stage,
     ) -> Result<(), Unfinished> {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
@@ -121,17 +123,17 @@ impl Link {
             let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
             let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
             if let Some(transaction) = open.get(id) {
-                keep_first(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
+                keep_first_error(&mut outcome, self.follow_outcome(id, transaction, producer, state).await);
                 continue;
             }
             // The markers would reach the source's partitions after their end offsets were read.
             if known == Some(producer) && state.is_some_and(State::is_ending) {
                 outcome = Err(Unfinished::because(format!("the source is ending the transaction of {id}")));
             }
-            let producer = match Succession::of(known, producer, stage == Stage::Holding) {
-                Succession::Adopt if producer.epoch >= 0 => producer,
-                Succession::Release => Producer { id: new_producer_id(), epoch: 0 },
-                Succession::Keep | Succession::Adopt => continue,
+            let producer = match ProducerAction::of(known, producer, stage == Stage::Holding) {
+                ProducerAction::Adopt if producer.epoch >= 0 => producer,
+                ProducerAction::Release => Producer { id: new_producer_id(), epoch: 0 },
+                ProducerAction::Keep | ProducerAction::Adopt => continue,
             };
             let is_committed = match state {
                 Some(State::CompleteCommit) => Some(true),
@@ -141,7 +143,7 @@ impl Link {
             let timeout_ms = Some(there.transaction_timeout_ms);
             adoptions.push(self.replace(Adopt { timeout_ms, is_committed, ..adoption(id, producer) }, known));
         }
-        join_all(adoptions).await.into_iter().for_each(|adopted| keep_first(&mut outcome, adopted));
+        join_all(adoptions).await.into_iter().for_each(|adopted| keep_first_error(&mut outcome, adopted));
         outcome
     }
 
@@ -152,13 +154,13 @@ impl Link {
         for some in here.chunks(IDS_AT_A_TIME) {
             let probes: Vec<_> =
                 some.iter().map(|(id, producer)| self.probe_producer(id, **producer)).collect();
-            join_all(probes).await.into_iter().for_each(|probed| keep_first(&mut outcome, probed));
+            join_all(probes).await.into_iter().for_each(|probed| keep_first_error(&mut outcome, probed));
         }
         outcome
     }
 
     async fn probe_producer(&self, id: &str, producer: Producer) -> Result<(), Unfinished> {
-        let connection = self.connect(self.find_coordinator(Kind::Transaction, id).await?).await;
+        let connection = self.connect(self.find_coordinator(CoordinatorKind::Transaction, id).await?).await;
         let answer = async { connection?.ask(&probe(id, producer), PROBE_VERSION).await }.await;
         match answer.map(|answer| ResponseError::try_from_code(answer.error_code)) {
             Ok(None | Some(ResponseError::InvalidTxnState | ResponseError::InvalidProducerIdMapping)) => {
@@ -171,7 +173,7 @@ impl Link {
                 Err(Unfinished::because(format!("the source is ending the transaction of {id}")))
             }
             other => {
-                self.forget_coordinator(Kind::Transaction, id);
+                self.forget_coordinator(CoordinatorKind::Transaction, id);
                 Ok(check(other?.map_or(0, |error| error.code()), id)?)
             }
         }
@@ -179,7 +181,7 @@ impl Link {
 
     async fn replace(&self, adopt: Adopt, known: Option<Producer>) -> Result<(), Unfinished> {
         let busy = Unfinished::because(format!("transactional id {} is being updated", adopt.id));
-        if !self.stage().takes_copies() {
+        if !self.stage().accepts_source_state() {
             return Err(busy);
         }
         self.adopt(Adopt { replaces: Some(known), ..adopt }).await.map(drop).map_err(|_| busy)
@@ -188,7 +190,7 @@ impl Link {
     /// Returns whether a failback has to wait for a transaction, because the source could not end it.
     pub fn delays_failback(&self, image: &ClusterImage, id: &str, partitions: &Topics) -> bool {
         partitions.keys().any(|name| self.topic(image, name).is_some())
-            || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, Kind::Transaction, id))
+            || (partitions.contains_key(OFFSETS_TOPIC) && self.owns(image, CoordinatorKind::Transaction, id))
     }
 
     /// Returns the sorted ids of this broker's transactions that delay a failback and match `filter`.

@@ -28,11 +28,11 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::{Kind, NotPassed, Relay, UNAVAILABLE, plan_of, text};
+use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, plan_of, text};
 use crate::Mirror;
 
 /// Timeout of requests to the source that do not wait for other group members.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of requests that wait for a rebalance. It is effectively unlimited, because the request ends when
 /// the client disconnects.
 pub const REBALANCE_TIMEOUT: Duration = Duration::from_secs(86_400);
@@ -46,8 +46,8 @@ const TROUBLE_LIFETIME: Duration = Duration::from_secs(60);
 const FIND_ONE: i16 = 3;
 
 /// The state that a mirror's proxied requests share with its task.
-pub struct Link {
-    pub relay: Arc<Relay>,
+pub struct CoordinatorLink {
+    pub relay: Arc<CoordinatorProxy>,
     pub mirror: Arc<Mirror>,
     /// The source's latest listing of the groups that this broker coordinates locally.
     pub listed: Mutex<BTreeMap<String, ListedGroup>>,
@@ -55,12 +55,12 @@ pub struct Link {
     /// some. Azure Event Hubs lists only groups that have members.
     pub unlisted: Mutex<BTreeMap<String, u8>>,
     /// Number of transaction requests that may have reached the source but are not in the local log yet.
-    pub transactions_under_way: AtomicUsize,
+    pub transactions_in_flight: AtomicUsize,
     /// Transactional ids whose transaction a task is ending.
     pub ending: Mutex<HashSet<String>>,
     /// The last failback round in which this broker began to write offsets to the source.
     pub offsets_frozen_in: AtomicI64,
-    coordinators: Mutex<HashMap<(Kind, String), i32>>,
+    coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
     troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
 }
@@ -69,10 +69,10 @@ pub struct Link {
 /// time.
 pub struct Call<'a> {
     pub connection: Connection,
-    pub patience: Duration,
-    link: &'a Link,
+    pub response_timeout: Duration,
+    link: &'a CoordinatorLink,
     broker: i32,
-    kind: Kind,
+    kind: CoordinatorKind,
     key: &'a str,
     /// Whether a response is outstanding. It would delay the next request, so the connection is then not
     /// reused.
@@ -96,15 +96,15 @@ pub fn check(code: i16, what: &str) -> Result<(), Error> {
     if code == 0 { Ok(()) } else { Err(refused) }
 }
 
-impl Link {
-    pub fn new(relay: Arc<Relay>, mirror: Arc<Mirror>) -> Arc<Link> {
-        let (listed, transactions_under_way, ending, coordinators, idle, troubles) = Default::default();
-        let link = Arc::new(Link {
+impl CoordinatorLink {
+    pub fn new(relay: Arc<CoordinatorProxy>, mirror: Arc<Mirror>) -> Arc<CoordinatorLink> {
+        let (listed, transactions_in_flight, ending, coordinators, idle, troubles) = Default::default();
+        let link = Arc::new(CoordinatorLink {
             relay,
             mirror,
             listed,
             unlisted: Mutex::default(),
-            transactions_under_way,
+            transactions_in_flight,
             ending,
             offsets_frozen_in: AtomicI64::new(-1),
             coordinators,
@@ -128,7 +128,7 @@ impl Link {
     }
 
     /// Returns whether a group or transactional id belongs to this mirror, or did until the cutover.
-    pub fn owns(&self, image: &ClusterImage, kind: Kind, key: &str) -> bool {
+    pub fn owns(&self, image: &ClusterImage, kind: CoordinatorKind, key: &str) -> bool {
         match plan_of(image, kind, key) {
             Some(plan) => *plan.name == *self.mirror.name,
             None => image.mirrors.get(&*self.mirror.name).is_some_and(|plan| super::names(plan, kind, key)),
@@ -145,7 +145,7 @@ impl Link {
     }
 
     /// Returns the source broker that coordinates a group or transactional id.
-    pub async fn find_coordinator(&self, kind: Kind, key: &str) -> Result<i32, Error> {
+    pub async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
         if let Some(broker) = self.coordinators.lock().get(&(kind, key.to_owned())) {
             return Ok(*broker);
         }
@@ -160,7 +160,7 @@ impl Link {
         Ok(found.node_id.0)
     }
 
-    pub fn forget_coordinator(&self, kind: Kind, key: &str) {
+    pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         self.coordinators.lock().remove(&(kind, key.to_owned()));
     }
 
@@ -171,19 +171,31 @@ impl Link {
     }
 
     /// Returns an exclusive connection to the source's coordinator.
-    pub fn call<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, Result<Call<'a>, NotPassed>> {
+    pub fn call<'a>(
+        &'a self,
+        kind: CoordinatorKind,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<Call<'a>, NotProxied>> {
         let connect = async move {
             let broker = self.find_coordinator(kind, key).await?;
             let connection = match self.take_idle(broker) {
                 Some(connection) => connection,
                 None => self.mirror.source().await?.apart(broker).await?,
             };
-            Ok(Call { connection, patience: ANSWER_TIMEOUT, link: self, broker, kind, key, is_busy: false })
+            Ok(Call {
+                connection,
+                response_timeout: RESPONSE_TIMEOUT,
+                link: self,
+                broker,
+                kind,
+                key,
+                is_busy: false,
+            })
         };
         Box::pin(async move {
             tokio::select! {
                 call = connect => call.map_err(|error| self.fail(kind, key, &error)),
-                why = self.wait_for_cut(kind, key) => Err(why),
+                why = self.wait_for_cutover(kind, key) => Err(why),
             }
         })
     }
@@ -196,13 +208,13 @@ impl Link {
     }
 
     /// Converts a failed request to the source into the error for the client.
-    fn fail(&self, kind: Kind, key: &str, error: &Error) -> NotPassed {
+    fn fail(&self, kind: CoordinatorKind, key: &str, error: &Error) -> NotProxied {
         debug!(mirror = &*self.mirror.name, key, %error, "cannot proxy a request to the source");
         self.forget_coordinator(kind, key);
         match error {
             Error::Unsupported { .. } => ResponseError::UnsupportedVersion.into(),
-            Error::Refused { error: Kafka { code, .. }, .. } if self.tell_if_refused(*code, key) => {
-                NotPassed::Failed(*code)
+            Error::Refused { error: Kafka { code, .. }, .. } if self.report_if_unauthorized(*code, key) => {
+                NotProxied::Failed(*code)
             }
             _ => UNAVAILABLE,
         }
@@ -210,7 +222,7 @@ impl Link {
 
     /// Reports an authorization error in the mirror's status, and returns whether `code` is one. Clients
     /// would otherwise blame their own ACLs.
-    fn tell_if_refused(&self, code: i16, key: &str) -> bool {
+    fn report_if_unauthorized(&self, code: i16, key: &str) -> bool {
         let lacks = [
             (ResponseError::GroupAuthorizationFailed, "group"),
             (ResponseError::TransactionalIdAuthorizationFailed, "transactional id"),
@@ -220,12 +232,12 @@ impl Link {
         let message = format!(
             "the source denies the mirror's principal access to {what} {key}: grant it the same ACLs as the application"
         );
-        self.tell("RequestsRefused", message);
+        self.report_trouble("RequestsRefused", message);
         true
     }
 
     /// Reports in the mirror's status why client requests fail, and logs the first occurrence.
-    pub fn tell(&self, reason: &'static str, message: String) {
+    pub fn report_trouble(&self, reason: &'static str, message: String) {
         if self.troubles.lock().insert(reason, (Instant::now(), message.clone())).is_none() {
             warn!(mirror = &*self.mirror.name, "{message}");
         }
@@ -245,10 +257,10 @@ impl Link {
 
     /// Waits until responses from the source can no longer be applied, and returns the outcome for the
     /// request.
-    fn wait_for_cut<'a>(&'a self, kind: Kind, key: &'a str) -> BoxFuture<'a, NotPassed> {
+    fn wait_for_cutover<'a>(&'a self, kind: CoordinatorKind, key: &'a str) -> BoxFuture<'a, NotProxied> {
         Box::pin(async move {
             let mut changes = self.relay.node.view_changes();
-            while self.stage().takes_copies() && changes.changed().await.is_ok() {}
+            while self.stage().accepts_source_state() && changes.changed().await.is_ok() {}
             self.relay.find_link(kind, key).await.err().unwrap_or(UNAVAILABLE)
         })
     }
@@ -260,11 +272,11 @@ impl Link {
         &'a self,
         group_id: &'a str,
         change: GroupChange<'a>,
-    ) -> BoxFuture<'a, Result<Response, NotPassed>> {
+    ) -> BoxFuture<'a, Result<Response, NotProxied>> {
         Box::pin(async move {
             let changed =
                 self.relay.coordinators.groups.ask(group_id, |coordinator, token, now_ms, effects| {
-                    if self.stage().takes_copies() {
+                    if self.stage().accepts_source_state() {
                         show_topics(coordinator, &self.relay.node);
                         change(coordinator, token, now_ms, effects);
                     }
@@ -272,8 +284,8 @@ impl Link {
             match changed.await {
                 Ok(Response::Copied(Err(error))) => Err(error.into()),
                 Ok(response) => Ok(response),
-                Err(error) if self.stage().takes_copies() => Err(error.into()),
-                Err(_) => Err(self.wait_for_cut(Kind::Group, group_id).await),
+                Err(error) if self.stage().accepts_source_state() => Err(error.into()),
+                Err(_) => Err(self.wait_for_cutover(CoordinatorKind::Group, group_id).await),
             }
         })
     }
@@ -285,14 +297,18 @@ impl Call<'_> {
         self.connection.version::<R>(newest).unwrap_or(-1)
     }
 
-    pub async fn ask<R: Request + Sync>(&mut self, request: &R, newest: i16) -> Result<R::Response, NotPassed>
+    pub async fn ask<R: Request + Sync>(
+        &mut self,
+        request: &R,
+        newest: i16,
+    ) -> Result<R::Response, NotProxied>
     where
         R::Response: Send,
     {
-        let (connection, patience) = (self.connection.clone(), self.patience);
+        let (connection, response_timeout) = (self.connection.clone(), self.response_timeout);
         let mut answer = None;
         self.run(Box::pin(async {
-            answer = Some(connection.ask_within(request, newest, patience).await?);
+            answer = Some(connection.ask_within(request, newest, response_timeout).await?);
             Ok(())
         }))
         .await?;
@@ -304,13 +320,13 @@ impl Call<'_> {
     pub fn run<'a>(
         &'a mut self,
         exchange: BoxFuture<'a, Result<(), Error>>,
-    ) -> BoxFuture<'a, Result<(), NotPassed>> {
+    ) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let Call { link, kind, key, .. } = *self;
             self.is_busy = true;
             let outcome = tokio::select! {
-                outcome = timeout(self.patience, exchange) => outcome,
-                why = link.wait_for_cut(kind, key) => return Err(why),
+                outcome = timeout(self.response_timeout, exchange) => outcome,
+                why = link.wait_for_cutover(kind, key) => return Err(why),
             };
             let Ok(outcome) = outcome else {
                 link.forget_coordinator(kind, key);
@@ -323,13 +339,13 @@ impl Call<'_> {
 
     /// Fails if the source returned an error code. Also drops a stale coordinator from the cache and reports
     /// authorization errors.
-    pub fn check(&self, code: i16) -> Result<(), NotPassed> {
+    pub fn check(&self, code: i16) -> Result<(), NotProxied> {
         let moved = [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable];
         if moved.iter().any(|error| error.code() == code) {
             self.link.forget_coordinator(self.kind, self.key);
         }
-        self.link.tell_if_refused(code, self.key);
-        if code == 0 { Ok(()) } else { Err(NotPassed::Failed(code)) }
+        self.link.report_if_unauthorized(code, self.key);
+        if code == 0 { Ok(()) } else { Err(NotProxied::Failed(code)) }
     }
 }
 

@@ -24,8 +24,8 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::{
-    Kind, NotPassed, Relay, UNAVAILABLE,
-    link::{Link, REBALANCE_TIMEOUT, check},
+    CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE,
+    link::{CoordinatorLink, REBALANCE_TIMEOUT, check},
     text,
 };
 
@@ -37,9 +37,9 @@ const STATIC_JOIN: i16 = 5;
 const STATIC_MEMBER: i16 = 3;
 /// Delay before a group's copy is written. All members of a generation get their responses at once, so they
 /// can share one record.
-const GATHERING: Duration = Duration::from_millis(5);
+const WRITE_DELAY: Duration = Duration::from_millis(5);
 
-impl Relay {
+impl CoordinatorProxy {
     /// Proxies JoinGroup, and returns the error code and the response. `member` converts the request for the
     /// local coordinator.
     ///
@@ -50,15 +50,15 @@ impl Relay {
         version: i16,
         asked: &JoinGroupRequest,
         member: impl FnOnce() -> JoinRequest,
-    ) -> Result<(i16, JoinResponse), NotPassed> {
-        let link = self.route(Kind::Group, &asked.group_id).await?;
-        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+    ) -> Result<(i16, JoinResponse), NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
         let (mut request, newest) = (asked.clone(), version.max(PLAIN_JOIN));
         request.group_instance_id.take_if(|_| call.version::<JoinGroupRequest>(newest) < STATIC_JOIN);
         if request.rebalance_timeout_ms < 0 {
             request.rebalance_timeout_ms = request.session_timeout_ms;
         }
-        call.patience = REBALANCE_TIMEOUT;
+        call.response_timeout = REBALANCE_TIMEOUT;
         let answer = call.ask(&request, newest).await?;
         let has_joined = call.check(answer.error_code).is_ok();
         drop(call);
@@ -84,12 +84,12 @@ impl Relay {
     }
 
     /// Proxies SyncGroup.
-    pub async fn sync(&self, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, NotPassed> {
-        let link = self.route(Kind::Group, &asked.group_id).await?;
-        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+    pub async fn sync(&self, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
         let mut request = asked.clone();
         request.group_instance_id.take_if(|_| call.version::<SyncGroupRequest>(i16::MAX) < STATIC_MEMBER);
-        call.patience = REBALANCE_TIMEOUT;
+        call.response_timeout = REBALANCE_TIMEOUT;
         // The newest version requires the protocol type and name, which an older client does not send.
         let newest = if asked.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
         let answer = call.ask(&request, newest).await?;
@@ -102,9 +102,9 @@ impl Relay {
     }
 
     /// Proxies Heartbeat.
-    pub async fn heartbeat(&self, asked: &HeartbeatRequest) -> Result<(), NotPassed> {
-        let link = self.route(Kind::Group, &asked.group_id).await?;
-        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+    pub async fn heartbeat(&self, asked: &HeartbeatRequest) -> Result<(), NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
         let mut request = asked.clone();
         request.group_instance_id.take_if(|_| call.version::<HeartbeatRequest>(i16::MAX) < STATIC_MEMBER);
         let answer = call.ask(&request, i16::MAX).await?;
@@ -116,9 +116,9 @@ impl Relay {
         &self,
         group_id: &str,
         members: &[LeavingMember],
-    ) -> Result<Vec<LeftMember>, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await?;
+    ) -> Result<Vec<LeftMember>, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await?;
         let (connection, mut left) = (call.connection.clone(), Vec::new());
         call.run(Box::pin(async {
             for member in members {
@@ -141,10 +141,10 @@ impl Relay {
         version: i16,
         asked: &ConsumerGroupHeartbeatRequest,
         member: &consumer::HeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, NotPassed> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, NotProxied> {
         let group_id = asked.group_id.as_str();
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await?;
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await?;
         let (image, mut request) = (link.image(), asked.clone());
         request.subscribed_topic_regex.take_if(|regex| regex.is_empty() && member.member_epoch == JOINING);
         let needs = i16::from(request.subscribed_topic_regex.is_some());
@@ -159,7 +159,7 @@ impl Relay {
                 "the source cannot assign topic {topic} to group {group_id}, because the topic is not mirrored: exclude the \
                  group from spec.groups, or use group.protocol=classic"
             );
-            link.tell("GroupNeedsOwnTopic", message);
+            link.report_trouble("GroupNeedsOwnTopic", message);
         }
         for topic in request.topic_partitions.iter_mut().flatten() {
             topic.topic_id = image.topic_by_id(topic.topic_id).map_or(topic.topic_id, |own| own.source_id());
@@ -191,18 +191,23 @@ impl Relay {
     pub async fn describe(
         &self,
         group_id: &GroupId,
-    ) -> Result<describe_groups_response::DescribedGroup, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await.map_err(here_if_away)?;
+    ) -> Result<describe_groups_response::DescribedGroup, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await.map_err(local_if_unavailable)?;
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id.clone()]);
         let mut group = call.ask(&request, i16::MAX).await?.groups.pop().ok_or(UNAVAILABLE)?;
         if group.error_code == Error::GroupIdNotFound.code() || *group.group_state == *State::Dead.name() {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         call.check(group.error_code)?;
         let copied = link.copied_members(group_id).await;
         for member in &mut group.members {
-            name_client(&copied, &member.member_id, &mut member.client_id, &mut member.client_host);
+            restore_client_identity(
+                &copied,
+                &member.member_id,
+                &mut member.client_id,
+                &mut member.client_host,
+            );
         }
         Ok(group.with_error_message(None))
     }
@@ -211,21 +216,26 @@ impl Relay {
     pub async fn describe_consumer(
         &self,
         group_id: &GroupId,
-    ) -> Result<consumer_group_describe_response::DescribedGroup, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await.map_err(here_if_away)?;
+    ) -> Result<consumer_group_describe_response::DescribedGroup, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await.map_err(local_if_unavailable)?;
         if call.version::<ConsumerGroupDescribeRequest>(i16::MAX) < 0 {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id.clone()]);
         let mut group = call.ask(&request, i16::MAX).await?.groups.pop().ok_or(UNAVAILABLE)?;
         if lacks_consumer_group(group.error_code) {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         call.check(group.error_code)?;
         let (image, copied) = (link.image(), link.copied_members(group_id).await);
         for member in &mut group.members {
-            name_client(&copied, &member.member_id, &mut member.client_id, &mut member.client_host);
+            restore_client_identity(
+                &copied,
+                &member.member_id,
+                &mut member.client_id,
+                &mut member.client_host,
+            );
             let topics = [&mut member.assignment, &mut member.target_assignment];
             for topic in topics.into_iter().flat_map(|all| &mut all.topic_partitions) {
                 topic.topic_id = link.topic(&image, &topic.topic_name).map_or(topic.topic_id, |own| own.id);
@@ -235,13 +245,13 @@ impl Relay {
     }
 
     /// Proxies DeleteGroups for one group. The caller deletes the local state afterward.
-    pub async fn delete_group(&self, group_id: &str) -> Result<(), NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await?;
+    pub async fn delete_group(&self, group_id: &str) -> Result<(), NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await?;
         let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group_id).into()]);
         let code = call.ask(&request, i16::MAX).await?.results.pop().ok_or(UNAVAILABLE)?.error_code;
         if code == Error::GroupIdNotFound.code() {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         call.check(code)?;
         link.listed.lock().remove(group_id);
@@ -254,17 +264,17 @@ impl Relay {
     /// knows all members.
     pub fn list_with_sources(&self, groups: &mut Vec<ListedGroup>) {
         let links: Vec<_> = self.links.lock().values().filter_map(std::sync::Weak::upgrade).collect();
-        for link in links.iter().filter(|link| link.stage().takes_copies()) {
+        for link in links.iter().filter(|link| link.stage().accepts_source_state()) {
             let mut listed = link.listed.lock().clone();
             for group in groups.iter_mut() {
                 if let Some(theirs) = listed.remove(group.group_id.as_str()) {
-                    take_over_listing(group, theirs);
+                    merge_listing(group, theirs);
                 }
             }
             for theirs in listed.into_values() {
                 let mut group = ListedGroup::default().with_group_id(theirs.group_id.clone());
                 (group.group_state, group.group_type) = (text(State::Empty.name()), text("classic"));
-                take_over_listing(&mut group, theirs);
+                merge_listing(&mut group, theirs);
                 groups.push(group);
             }
         }
@@ -272,7 +282,7 @@ impl Relay {
 }
 
 /// Copies the fields that the source reported. An old source reports neither the state nor the type.
-fn take_over_listing(group: &mut ListedGroup, theirs: ListedGroup) {
+fn merge_listing(group: &mut ListedGroup, theirs: ListedGroup) {
     for (own, theirs) in [
         (&mut group.protocol_type, theirs.protocol_type),
         (&mut group.group_state, theirs.group_state),
@@ -290,12 +300,17 @@ pub fn lacks_consumer_group(code: i16) -> bool {
     code == Error::GroupIdNotFound.code() || code == Error::UnsupportedVersion.code()
 }
 
-pub fn here_if_away(why: NotPassed) -> NotPassed {
-    if why == UNAVAILABLE { NotPassed::Here } else { why }
+pub fn local_if_unavailable(why: NotProxied) -> NotProxied {
+    if why == UNAVAILABLE { NotProxied::Here } else { why }
 }
 
 /// Restores a proxied member's client id and host. The source sees the mirror's instead.
-fn name_client(copied: &[CopiedMember], member_id: &str, client_id: &mut StrBytes, host: &mut StrBytes) {
+fn restore_client_identity(
+    copied: &[CopiedMember],
+    member_id: &str,
+    client_id: &mut StrBytes,
+    host: &mut StrBytes,
+) {
     if let Some(member) = copied.iter().find(|member| member.member_id == member_id) {
         (*client_id, *host) = (text(&member.client_id), text(&member.client_host));
     }
@@ -330,9 +345,9 @@ pub async fn leave_consumer_group(
     check(connection.ask(&request, i16::MAX).await?.error_code, group_id)
 }
 
-impl Link {
+impl CoordinatorLink {
     /// Writes the source's response to a member to the group's local log.
-    pub async fn copy_members(&self, group_id: &str, told: Told) -> Result<(), NotPassed> {
+    pub async fn copy_members(&self, group_id: &str, told: Told) -> Result<(), NotProxied> {
         let gathers = matches!(told, Told::Joined(_) | Told::Assigned { .. });
         self.change_group(
             group_id,
@@ -345,7 +360,7 @@ impl Link {
         )
         .await?;
         if gathers {
-            sleep(GATHERING).await;
+            sleep(WRITE_DELAY).await;
             self.change_group(
                 group_id,
                 Box::new(|coordinator, token, now_ms, effects| match coordinator.is_copy(group_id) {

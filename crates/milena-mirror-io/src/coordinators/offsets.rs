@@ -30,12 +30,12 @@ use milena_coordinators::{
 };
 use milena_crds::mirror::Phase;
 use milena_mirror::{
-    coordinators::{Stage, Theirs},
-    topics::is_taken_by,
+    coordinators::{SourceOffsets, Stage},
+    topics::selects_topic,
 };
 use milena_node::coordinators::Codes;
 
-use super::{Kind, NotPassed, Relay, UNAVAILABLE, link::Call, text};
+use super::{CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE, link::Call, text};
 
 /// The last version of OffsetCommit with generation ids only, and no member epochs.
 const CLASSIC_COMMIT: i16 = 8;
@@ -65,7 +65,7 @@ pub struct InTransaction<'a> {
 
 /// One group's part of an OffsetFetch request.
 #[derive(Clone, Copy)]
-pub struct Wanted<'a> {
+pub struct OffsetQuery<'a> {
     pub group_id: &'a str,
     /// Id and epoch of a member of the consumer protocol.
     pub member: (Option<&'a str>, i32),
@@ -73,7 +73,7 @@ pub struct Wanted<'a> {
     pub topics: Option<&'a [FetchTopic]>,
 }
 
-impl Relay {
+impl CoordinatorProxy {
     /// Proxies OffsetCommit or TxnOffsetCommit, and returns the error codes of the rejected partitions.
     ///
     /// # Errors
@@ -82,14 +82,14 @@ impl Relay {
         &self,
         asked: &CommitRequest,
         transaction: Option<InTransaction<'_>>,
-    ) -> Result<Codes, NotPassed> {
+    ) -> Result<Codes, NotProxied> {
         let group_id = asked.group_id.as_str();
         if let Some(transaction) = transaction
             && let Some(codes) = self.commit_during_failback(asked, transaction).await?
         {
             return Ok(codes);
         }
-        let link = self.route(Kind::Group, group_id).await?;
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
         let (image, groups) = (link.image(), &self.coordinators.groups);
         let mut mirrored = asked.clone();
         mirrored.topics.retain(|topic| link.topic(&image, &topic.name).is_some());
@@ -99,7 +99,7 @@ impl Relay {
         if mirrored.topics.is_empty() {
             validate().await??;
         } else {
-            let mut call = link.call(Kind::Group, group_id).await?;
+            let mut call = link.call(CoordinatorKind::Group, group_id).await?;
             match transaction {
                 None => {
                     let connection = call.connection.clone();
@@ -109,8 +109,8 @@ impl Relay {
                     }))
                     .await?;
                 }
-                Some(InTransaction { id, .. }) if !link.owns(&image, Kind::Transaction, id) => {
-                    link.tell_not_passed(id);
+                Some(InTransaction { id, .. }) if !link.owns(&image, CoordinatorKind::Transaction, id) => {
+                    link.report_not_proxied(id);
                     return Err(ResponseError::PolicyViolation.into());
                 }
                 Some(transaction) => {
@@ -137,7 +137,7 @@ impl Relay {
             // The source may have rejected the member itself, so its offsets for local topics are rejected
             // too.
             if taken.topics.iter().any(|topic| !topic.partitions.is_empty()) {
-                return Err(NotPassed::Failed(*code));
+                return Err(NotProxied::Failed(*code));
             }
             return Ok(codes);
         }
@@ -167,9 +167,9 @@ impl Relay {
         &self,
         asked: &CommitRequest,
         InTransaction { id, producer, guard, .. }: InTransaction<'_>,
-    ) -> Result<Option<Codes>, NotPassed> {
+    ) -> Result<Option<Codes>, NotProxied> {
         let (group_id, groups) = (asked.group_id.as_str(), &self.coordinators.groups);
-        let Some((Stage::Returning, Some(link))) = self.stage_of(Kind::Group, group_id) else {
+        let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Group, group_id) else {
             return Ok(None);
         };
         if groups
@@ -183,7 +183,7 @@ impl Relay {
         let committed = groups.ask(group_id, |here, token, now_ms, effects| {
             let (image, frozen_in) = (link.image(), link.offsets_frozen_in.load(Ordering::SeqCst));
             let plan = image.mirrors.get(&*link.mirror.name);
-            is_admitted = link.owns(&image, Kind::Transaction, id)
+            is_admitted = link.owns(&image, CoordinatorKind::Transaction, id)
                 && plan.is_some_and(|plan| plan.phase == Phase::Returning && frozen_in < plan.round);
             if is_admitted {
                 here.commit_in_transaction(asked.clone(), producer, guard, token, now_ms, effects);
@@ -201,14 +201,14 @@ impl Relay {
         member: (Option<&str>, i32),
         topics: Option<&[FetchTopic]>,
         stable: bool,
-    ) -> Result<Vec<FetchedTopic>, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
+    ) -> Result<Vec<FetchedTopic>, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
         let (image, plan) = (link.image(), link.mirror.plan());
         // A member may be assigned a topic just before it exists locally. Without its offset, the member
         // would reset its position.
         let is_mirrored = |name: &str| match image.topic(name) {
             Some(_) => link.topic(&image, name).is_some(),
-            None => is_taken_by(&plan, name),
+            None => selects_topic(&plan, name),
         };
         let mirrored: Option<Vec<FetchTopic>> =
             topics.map(|topics| topics.iter().filter(|topic| is_mirrored(&topic.name)).cloned().collect());
@@ -222,12 +222,12 @@ impl Relay {
         if mirrored.as_ref().is_some_and(Vec::is_empty) {
             return Ok(found);
         }
-        let mut call = match link.call(Kind::Group, group_id).await {
+        let mut call = match link.call(CoordinatorKind::Group, group_id).await {
             Err(UNAVAILABLE) if !stable => return Ok(found),
             call => call?,
         };
         let (connection, mut answer) = (call.connection.clone(), None);
-        let wanted = [Wanted { group_id, member, topics: mirrored.as_deref() }];
+        let wanted = [OffsetQuery { group_id, member, topics: mirrored.as_deref() }];
         call.run(Box::pin(async {
             answer = fetch(&connection, &wanted, stable).await?.pop();
             Ok(())
@@ -263,8 +263,8 @@ impl Relay {
         &self,
         group_id: &str,
         topics: &[(String, Vec<i32>)],
-    ) -> Result<Codes, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
+    ) -> Result<Codes, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
         let image = link.image();
         let mut request = OffsetDeleteRequest::default().with_group_id(text(group_id).into());
         for (name, indexes) in topics.iter().filter(|(name, _)| link.topic(&image, name).is_some()) {
@@ -274,12 +274,12 @@ impl Relay {
             request.topics.push(topic.with_partitions(indexes.iter().map(partition).collect()));
         }
         if request.topics.is_empty() {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
-        let mut call = link.call(Kind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await?;
         let answer = call.ask(&request, i16::MAX).await?;
         if answer.error_code == Error::GroupIdNotFound.code() {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         call.check(answer.error_code)?;
         let mut codes = Codes::new();
@@ -323,7 +323,7 @@ pub async fn commit(connection: &Connection, asked: &CommitRequest) -> milena_ad
 }
 
 /// Returns the error codes of the partitions that this cluster's coordinator rejected in a commit.
-fn rejected_partitions(response: Response) -> Result<Codes, NotPassed> {
+fn rejected_partitions(response: Response) -> Result<Codes, NotProxied> {
     let Response::Commit(topics) = response else { return Err(UNAVAILABLE) };
     let mut codes = Codes::new();
     for topic in topics? {
@@ -337,7 +337,7 @@ async fn commit_in_transaction(
     call: &mut Call<'_>,
     asked: &CommitRequest,
     transaction: InTransaction<'_>,
-) -> Result<Codes, NotPassed> {
+) -> Result<Codes, NotProxied> {
     let newest = transaction.version.min(EXPLICIT_TXN_COMMIT);
     let mut request = TxnOffsetCommitRequest::default()
         .with_transactional_id(text(transaction.id).into())
@@ -371,16 +371,16 @@ async fn commit_in_transaction(
 /// Fetches offsets from a source coordinator. Returns each group's error code and offsets, in request order.
 pub async fn fetch(
     connection: &Connection,
-    wanted: &[Wanted<'_>],
+    wanted: &[OffsetQuery<'_>],
     stable: bool,
-) -> milena_admin::Result<Vec<(i16, Theirs)>> {
+) -> milena_admin::Result<Vec<(i16, SourceOffsets)>> {
     let version = connection.version::<OffsetFetchRequest>(i16::MAX)?;
     let request = OffsetFetchRequest::default().with_require_stable(stable && version >= STABLE_FETCH);
     if version < BATCHED_FETCH {
         let asked = wanted.iter().map(|group| fetch_one(connection, request.clone(), *group));
         return try_join_all(asked.collect::<Vec<_>>()).await;
     }
-    let group = |group: &Wanted<'_>| {
+    let group = |group: &OffsetQuery<'_>| {
         let topic = |topic: &FetchTopic| {
             let named = OffsetFetchRequestTopics::default().with_name(text(&topic.name).into());
             named.with_partition_indexes(topic.partitions.clone())
@@ -394,7 +394,7 @@ pub async fn fetch(
     let request = request.with_groups(wanted.iter().map(group).collect());
     let mut answers = BTreeMap::new();
     for group in connection.ask(&request, version).await?.groups {
-        let mut theirs = Theirs::new();
+        let mut theirs = SourceOffsets::new();
         for topic in group.topics {
             let name: Arc<str> = topic.name.as_str().into();
             for one in topic.partitions {
@@ -404,7 +404,7 @@ pub async fn fetch(
         }
         answers.insert(group.group_id.to_string(), (group.error_code, theirs));
     }
-    let unanswered = (Error::CoordinatorNotAvailable.code(), Theirs::new());
+    let unanswered = (Error::CoordinatorNotAvailable.code(), SourceOffsets::new());
     Ok(wanted
         .iter()
         .map(|group| answers.remove(group.group_id).unwrap_or_else(|| unanswered.clone()))
@@ -414,15 +414,15 @@ pub async fn fetch(
 async fn fetch_one(
     connection: &Connection,
     request: OffsetFetchRequest,
-    group: Wanted<'_>,
-) -> milena_admin::Result<(i16, Theirs)> {
+    group: OffsetQuery<'_>,
+) -> milena_admin::Result<(i16, SourceOffsets)> {
     let topic = |topic: &FetchTopic| {
         let named = OffsetFetchRequestTopic::default().with_name(text(&topic.name).into());
         named.with_partition_indexes(topic.partitions.clone())
     };
     let topics = group.topics.map(|topics| topics.iter().map(topic).collect());
     let request = request.with_group_id(text(group.group_id).into()).with_topics(topics);
-    let (answer, mut theirs) = (connection.ask(&request, i16::MAX).await?, Theirs::new());
+    let (answer, mut theirs) = (connection.ask(&request, i16::MAX).await?, SourceOffsets::new());
     for topic in answer.topics {
         let name: Arc<str> = topic.name.as_str().into();
         for one in topic.partitions {

@@ -20,7 +20,7 @@ use milena_node::coordinators::TRANSACTIONS_TOPIC;
 use super::{
     follow::Unfinished,
     follow_groups::Groups,
-    link::{Link, check},
+    link::{CoordinatorLink, check},
 };
 
 /// Timeout of a request to another broker of this cluster.
@@ -39,7 +39,7 @@ impl CarriedOffsets {
     }
 }
 
-impl Link {
+impl CoordinatorLink {
     /// Returns the transactions that a coordinator of this cluster will end. Fails unless all coordinators respond.
     pub async fn open_here(&self) -> Result<Vec<OpenTransaction>, Unfinished> {
         let (image, coordinators) = (self.image(), &self.relay.coordinators);

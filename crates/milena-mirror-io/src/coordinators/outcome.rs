@@ -3,19 +3,19 @@
 use kafka_protocol::messages::DescribeTransactionsRequest;
 use milena_admin::{Error, Topics};
 use milena_coordinators::transactions::{self, Generation, Producer, State, Transaction};
-use milena_mirror::{topics::Listing, way_back::is_commit_marker};
+use milena_mirror::{topics::Listing, write_back::is_commit_marker};
 use milena_records::Batches;
 use tracing::debug;
 
-use super::{Kind, NotPassed, UNAVAILABLE, link::Link, text};
+use super::{CoordinatorKind, NotProxied, UNAVAILABLE, link::CoordinatorLink, text};
 use crate::topics::logs::Log;
 
 /// Number of offsets that one step of the backward search reads.
 const SEARCH_OFFSETS: i64 = 4096;
 
-impl Link {
+impl CoordinatorLink {
     /// Returns whether the source committed a transaction that is no longer open there.
-    pub async fn was_committed_at_source(&self, id: &str, here: &Transaction) -> Result<bool, NotPassed> {
+    pub async fn was_committed_at_source(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
         match self.outcome_in_logs(here).await {
             Ok(Some(is_committed)) => Ok(is_committed),
             Ok(None) => self.epoch_proves_commit(id, here).await,
@@ -35,7 +35,7 @@ impl Link {
             let listing = Listing::of(&source.metadata(&Topics::Named(&[&**name])).await?);
             let listed = listing.origin_of(topic).ok_or_else(|| Error::Missing(format!("topic {name}")))?;
             for index in indexes {
-                match last_outcome(Log::there(&source, name, listed, *index)?, here.producer).await? {
+                match last_outcome(Log::at_source(&source, name, listed, *index)?, here.producer).await? {
                     Some(false) => return Ok(Some(false)),
                     // If the transaction has no records in this partition, the marker may belong to the previous one.
                     Some(true) => outcome = Some(true),
@@ -49,8 +49,8 @@ impl Link {
     /// Infers the outcome of a transaction that has only offsets at the source. An abort by a timeout or by a
     /// successor uses up the next epoch, so a successor that holds that epoch found the transaction
     /// committed.
-    async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotPassed> {
-        let mut call = self.call(Kind::Transaction, id).await?;
+    async fn epoch_proves_commit(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
+        let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         if call.version::<DescribeTransactionsRequest>(i16::MAX) < 0 {
             return Ok(false);
         }

@@ -21,8 +21,8 @@ use milena_crds::{
     settings::check_group,
 };
 use milena_mirror::{
-    coordinators::{Place, ShareFollower, StartOffsets},
-    topics::{first_few, told},
+    coordinators::{ShareFollower, StartOffsets, TopicPartition},
+    topics::{first_few, warning_trouble},
 };
 use milena_node::coordinators::log_ends;
 use milena_protocol::messages::{
@@ -34,14 +34,14 @@ use milena_protocol::messages::{
 };
 
 use super::{
-    Kind,
+    CoordinatorKind,
     follow::Unfinished,
-    follow_groups::{Groups, keep_first},
-    link::{Link, check},
-    return_offsets::members_at_source,
+    follow_groups::{Groups, keep_first_error},
+    link::{CoordinatorLink, check},
     text,
+    write_back_offsets::members_at_source,
 };
-use crate::topics::ask::{is_transient, only};
+use crate::topics::requests::{is_transient, only};
 
 /// Group configs that decide which records a share group receives.
 const DELIVERY_CONFIGS: [&str; 2] = ["share.auto.offset.reset", "share.isolation.level"];
@@ -72,7 +72,12 @@ struct FollowedGroup {
 
 impl ShareGroups {
     /// Copies the start offsets of all listed share groups. Configs are copied once, and again if `is_cutover` is set.
-    pub async fn follow(&mut self, link: &Link, groups: &Groups, is_cutover: bool) -> Result<(), Unfinished> {
+    pub async fn follow(
+        &mut self,
+        link: &CoordinatorLink,
+        groups: &Groups,
+        is_cutover: bool,
+    ) -> Result<(), Unfinished> {
         self.0.retain(|id, _| groups.complete.is_err() || groups.shares.contains_key(id));
         for id in groups.shares.keys() {
             self.0.entry(id.clone()).or_default().has_configs &= !is_cutover;
@@ -84,7 +89,7 @@ impl ShareGroups {
             }
         }
         let mut outcome = Ok(());
-        join_all(jobs).await.into_iter().for_each(|followed| keep_first(&mut outcome, followed));
+        join_all(jobs).await.into_iter().for_each(|followed| keep_first_error(&mut outcome, followed));
         outcome
     }
 
@@ -110,17 +115,17 @@ impl ShareGroups {
              their consumers at the source before you start them here, or records are delivered on both clusters",
             first_few(self.0.keys())
         );
-        (!self.0.is_empty()).then(|| told("ShareGroupsNotProxied", message))
+        (!self.0.is_empty()).then(|| warning_trouble("ShareGroupsNotProxied", message))
     }
 }
 
 fn cannot_copy(id: &str, cause: &str) -> Unfinished {
     let reason =
         format!("cannot copy the offsets of share group {id}: {cause}, or add \"!{id}\" to spec.groups");
-    Unfinished { reason, is_refused: true }
+    Unfinished { reason, needs_user_action: true }
 }
 
-impl Link {
+impl CoordinatorLink {
     async fn follow_share_group(
         &self,
         id: &str,
@@ -144,10 +149,10 @@ impl Link {
         let same = self.same_topics(topics).await?;
         source.retain(|(topic, _), _| same.contains(&**topic));
         let (local, has_members) = self.local_start_offsets(id).await?;
-        let places: Vec<Place> = source.keys().cloned().collect();
+        let places: Vec<TopicPartition> = source.keys().cloned().collect();
         let ends = log_ends(&self.relay.coordinators, places.iter()).await;
         // Without a log end the copy starts at 0, which only delivers records again.
-        let log_end = |place: &Place| ends.get(place).copied().unwrap_or(0);
+        let log_end = |place: &TopicPartition| ends.get(place).copied().unwrap_or(0);
         let found = followed.offsets.compare((&local, &source), has_members, &log_end);
         followed.gaps = found.gaps;
         if !found.copies.is_empty() {
@@ -230,7 +235,7 @@ impl Link {
             };
             for partition in indexes {
                 let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition };
-                let place: Place = (topic.name.clone(), partition);
+                let place: TopicPartition = (topic.name.clone(), partition);
                 reads.push(async move { (place, coordinators.summarize_share_state(&key).await) });
             }
         }
@@ -263,7 +268,7 @@ impl Link {
     }
 
     /// Returns the local start offsets that are ahead of the source's.
-    async fn share_offsets_to_return(&self, broker: i32, id: &str) -> Result<StartOffsets, Unfinished> {
+    async fn share_offsets_to_write_back(&self, broker: i32, id: &str) -> Result<StartOffsets, Unfinished> {
         let (mut local, _) = self.local_start_offsets(id).await?;
         // Consumers cannot move to a source that has no share groups.
         let Some(source) = self.source_start_offsets(broker, id).await? else {
@@ -277,7 +282,7 @@ impl Link {
     pub async fn share_failback_blockers(&self, groups: &Groups) -> Result<Vec<Blocker>, Unfinished> {
         let mut blockers = Vec::new();
         for (id, listed) in groups.shares.iter().filter(|(_, listed)| listed.has_members) {
-            if !self.share_offsets_to_return(listed.broker, id).await?.is_empty() {
+            if !self.share_offsets_to_write_back(listed.broker, id).await?.is_empty() {
                 blockers.push(members_at_source(id));
             }
         }
@@ -285,21 +290,23 @@ impl Link {
     }
 
     /// Advances the source's start offsets to the local ones, for share groups that have no members at the source.
-    pub async fn return_share_offsets(&self, groups: &Groups) -> Result<(), Unfinished> {
+    pub async fn write_back_share_offsets(&self, groups: &Groups) -> Result<(), Unfinished> {
         let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.groups.act_on_each(&mut |here, _, _| {
             ids.extend(here.list().filter(|group| group.kind == "share").map(|group| group.group_id));
         });
         ids.retain(|id| {
-            self.owns(&image, Kind::Group, id)
+            self.owns(&image, CoordinatorKind::Group, id)
                 && groups.shares.get(id).is_none_or(|listed| !listed.has_members)
         });
         for id in &ids {
             // The cached coordinator may be stale, and nothing else would notice.
-            self.forget_coordinator(Kind::Group, id);
-            let broker = self.find_coordinator(Kind::Group, id).await?;
+            self.forget_coordinator(CoordinatorKind::Group, id);
+            let broker = self.find_coordinator(CoordinatorKind::Group, id).await?;
             let mut topics = BTreeMap::<Arc<str>, Vec<_>>::new();
-            for ((topic, partition_index), start_offset) in self.share_offsets_to_return(broker, id).await? {
+            for ((topic, partition_index), start_offset) in
+                self.share_offsets_to_write_back(broker, id).await?
+            {
                 let partition = AlterShareGroupOffsetsRequestPartition { partition_index, start_offset };
                 topics.entry(topic).or_default().push(partition);
             }

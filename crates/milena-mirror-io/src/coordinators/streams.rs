@@ -10,16 +10,16 @@ use milena_protocol::messages::{
 };
 
 use super::{
-    Kind, NotPassed, Relay, UNAVAILABLE,
+    CoordinatorKind, CoordinatorProxy, NotProxied, UNAVAILABLE,
     link::check,
-    members::{here_if_away, lacks_consumer_group},
+    members::{lacks_consumer_group, local_if_unavailable},
     plan_of, text,
 };
 
-impl Relay {
+impl CoordinatorProxy {
     /// Returns whether a mirror's source coordinates a group.
     pub fn follows_group(&self, group_id: &str) -> bool {
-        plan_of(&self.node.view().image, Kind::Group, group_id).is_some()
+        plan_of(&self.node.view().image, CoordinatorKind::Group, group_id).is_some()
     }
 
     /// Returns whether a mirror's patterns match a group, before or after cutover.
@@ -32,12 +32,11 @@ impl Relay {
         &self,
         version: i16,
         asked: &StreamsGroupHeartbeatRequest,
-    ) -> Result<StreamsGroupHeartbeatResponse, NotPassed> {
-        let link = self.route(Kind::Group, &asked.group_id).await?;
-        let mut call = link.call(Kind::Group, &asked.group_id).await?;
+    ) -> Result<StreamsGroupHeartbeatResponse, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
         if call.version::<StreamsGroupHeartbeatRequest>(version) < 0 {
-            let message =
-                "the mirror's source does not support Streams groups: set group.protocol=classic until cutover";
+            let message = "the mirror's source does not support Streams groups: set group.protocol=classic until cutover";
             return Ok(StreamsGroupHeartbeatResponse {
                 error_code: Error::UnsupportedVersion.code(),
                 error_message: Some(text(message)),
@@ -58,18 +57,18 @@ impl Relay {
         &self,
         group_id: &StrBytes,
         include_topology_description: bool,
-    ) -> Result<DescribedGroup, NotPassed> {
-        let link = self.route(Kind::Group, group_id).await?;
-        let mut call = link.call(Kind::Group, group_id).await.map_err(here_if_away)?;
+    ) -> Result<DescribedGroup, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, group_id).await.map_err(local_if_unavailable)?;
         if call.version::<StreamsGroupDescribeRequest>(i16::MAX) < 0 {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         let group_ids = vec![group_id.clone()];
         let request =
             StreamsGroupDescribeRequest { group_ids, include_topology_description, ..Default::default() };
         let group = call.ask(&request, i16::MAX).await?.groups.pop().ok_or(UNAVAILABLE)?;
         if lacks_consumer_group(group.error_code) {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         call.check(group.error_code)?;
         Ok(group)

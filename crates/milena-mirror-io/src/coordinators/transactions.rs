@@ -23,8 +23,8 @@ use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordi
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    Kind, MAX_HOLD, NotPassed, Relay, UNAVAILABLE,
-    link::{Call, Link},
+    CoordinatorKind, CoordinatorProxy, MAX_HOLD, NotProxied, UNAVAILABLE,
+    link::{Call, CoordinatorLink},
     text,
 };
 
@@ -39,7 +39,7 @@ pub const PLAIN_END: i16 = 4;
 const END_GRACE_MS: i64 = 30_000;
 
 /// A change to a local transactional id. It delivers its result through the sender.
-pub type Change<'a> = Box<
+pub type TransactionChange<'a> = Box<
     dyn FnOnce(
             &mut TransactionCoordinator,
             oneshot::Sender<Response>,
@@ -51,29 +51,29 @@ pub type Change<'a> = Box<
 
 /// Counts a request that a cutover must wait for. A request increments the count before it reads the stage,
 /// and the mirror's task reads the count after the stage, so at least one of them sees the other.
-struct UnderWay(Arc<Link>);
+struct InFlightGuard(Arc<CoordinatorLink>);
 
-impl UnderWay {
-    fn new(link: &Arc<Link>) -> UnderWay {
-        link.transactions_under_way.fetch_add(1, Ordering::SeqCst);
-        UnderWay(link.clone())
+impl InFlightGuard {
+    fn new(link: &Arc<CoordinatorLink>) -> InFlightGuard {
+        link.transactions_in_flight.fetch_add(1, Ordering::SeqCst);
+        InFlightGuard(link.clone())
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.0.transactions_under_way.fetch_sub(1, Ordering::SeqCst);
+        self.0.transactions_in_flight.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-impl Relay {
+impl CoordinatorProxy {
     /// Admits a request that may end a transaction at the source. It waits during a cutover round, so that each transaction is
     /// either complete or open in all its partitions when the round is decided.
-    async fn admit_ending(&self, id: &str) -> Result<UnderWay, NotPassed> {
+    async fn admit_ending(&self, id: &str) -> Result<InFlightGuard, NotProxied> {
         let deadline = Instant::now() + MAX_HOLD;
         loop {
-            let link = self.route(Kind::Transaction, id).await?;
-            let (counted, stage) = (UnderWay::new(&link), link.stage());
+            let link = self.route(CoordinatorKind::Transaction, id).await?;
+            let (counted, stage) = (InFlightGuard::new(&link), link.stage());
             if stage == Stage::Following {
                 return Ok(counted);
             }
@@ -87,13 +87,13 @@ impl Relay {
     ///
     /// # Errors
     /// See [`NotProxied`]. The same applies to the other proxied requests.
-    pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotPassed> {
+    pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
         let counted = self.admit_ending(&asked.id).await?;
         let link = &counted.0;
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
         // The new epoch would erase the outcome of a commit that is in doubt.
         link.resolve_commit(&link.lock_ending(&asked.id)?).await?;
-        let mut call = link.call(Kind::Transaction, &asked.id).await?;
+        let mut call = link.call(CoordinatorKind::Transaction, &asked.id).await?;
         let mut request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&asked.id).into()))
             .with_transaction_timeout_ms(timeout_ms);
@@ -120,25 +120,25 @@ impl Relay {
     }
 
     /// Proxies AddPartitionsToTxn, or AddOffsetsToTxn if `group_id` is set.
-    pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotPassed> {
+    pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
         self.check_partitions(asked)?;
         let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
         // A failback waits for this transaction, so the transaction must not wait for the failback.
-        if let Some((Stage::Returning, Some(link))) = self.stage_of(Kind::Transaction, id)
+        if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
             && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
         {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         let (link, here, _counted) = loop {
-            let link = self.route(Kind::Transaction, id).await?;
+            let link = self.route(CoordinatorKind::Transaction, id).await?;
             if !link.concerns_source(&link.image(), &asked.partitions) {
-                return Err(NotPassed::Here);
+                return Err(NotProxied::Here);
             }
             if link.is_aborting(id, asked.producer).await? {
                 return Err(Error::ProducerFenced.into());
             }
-            let here = link.look_at_rest(id).await?;
-            let counted = UnderWay::new(&link);
+            let here = link.look_up_settled(id).await?;
+            let counted = InFlightGuard::new(&link);
             let stage = link.stage();
             if matches!(stage, Stage::Following | Stage::Draining) {
                 break (link, here, counted);
@@ -164,11 +164,11 @@ impl Relay {
         if let Some(group_id) = group_id {
             link.add_offsets(version, id, asked.producer, group_id).await?;
         } else if !topics.is_empty() {
-            let mut call = link.call(Kind::Transaction, id).await?;
+            let mut call = link.call(CoordinatorKind::Transaction, id).await?;
             add_partitions(&mut call, version, asked, topics).await?;
         } else if open.is_none() {
             // The group's coordinator sends the request to the source, once the transaction is open locally.
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         if known != Some(asked.producer) {
             link.adopt(adoption(id, asked.producer)).await?;
@@ -184,13 +184,15 @@ impl Relay {
 
     /// Rejects mirrored partitions if the transactional id is not mirrored, because the source would not know
     /// the transaction.
-    fn check_partitions(&self, asked: &Add) -> Result<(), NotPassed> {
+    fn check_partitions(&self, asked: &Add) -> Result<(), NotProxied> {
         let image = &self.node.view().image;
         for name in asked.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
             let mirror = image.topic(name).and_then(|topic| topic.mirror.as_deref());
             let Some(link) = mirror.and_then(|mirror| self.link(mirror)) else { continue };
-            if link.stage().takes_copies() && !link.owns(image, Kind::Transaction, &asked.id) {
-                link.tell_not_passed(&asked.id);
+            if link.stage().accepts_source_state()
+                && !link.owns(image, CoordinatorKind::Transaction, &asked.id)
+            {
+                link.report_not_proxied(&asked.id);
                 return Err(ResponseError::PolicyViolation.into());
             }
         }
@@ -199,17 +201,23 @@ impl Relay {
 
     /// Sends AddOffsetsToTxn to the source for a producer that does not send it itself (KIP-890). The group's
     /// coordinator calls this.
-    pub async fn add_offsets(&self, id: &str, producer: Producer, group_id: &str) -> Result<(), NotPassed> {
-        if matches!(self.stage_of(Kind::Transaction, id), Some((Stage::Returning, _))) {
-            return Err(NotPassed::Here);
+    pub async fn add_offsets(&self, id: &str, producer: Producer, group_id: &str) -> Result<(), NotProxied> {
+        if matches!(self.stage_of(CoordinatorKind::Transaction, id), Some((Stage::Returning, _))) {
+            return Err(NotProxied::Here);
         }
-        self.find_link(Kind::Transaction, id).await?.add_offsets(i16::MAX, id, producer, group_id).await
+        self.find_link(CoordinatorKind::Transaction, id)
+            .await?
+            .add_offsets(i16::MAX, id, producer, group_id)
+            .await
     }
 
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
-    pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotPassed> {
-        if matches!(self.stage_of(Kind::Transaction, &asked.id), None | Some((Stage::Returning, _))) {
-            return Err(NotPassed::Here);
+    pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
+        if matches!(
+            self.stage_of(CoordinatorKind::Transaction, &asked.id),
+            None | Some((Stage::Returning, _))
+        ) {
+            return Err(NotProxied::Here);
         }
         let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
         // Spawn a task, so that the source's decision is recorded locally even if the client disconnects.
@@ -217,12 +225,12 @@ impl Relay {
     }
 
     /// Proxies DescribeTransactions for one id. This cluster describes the id itself if the source cannot.
-    pub async fn describe_transaction(&self, id: &str) -> Result<TransactionState, NotPassed> {
-        let link = self.route(Kind::Transaction, id).await?;
-        let mut call = link.call(Kind::Transaction, id).await.map_err(|_| NotPassed::Here)?;
+    pub async fn describe_transaction(&self, id: &str) -> Result<TransactionState, NotProxied> {
+        let link = self.route(CoordinatorKind::Transaction, id).await?;
+        let mut call = link.call(CoordinatorKind::Transaction, id).await.map_err(|_| NotProxied::Here)?;
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
         let answer = call.ask(&request, i16::MAX).await.ok().and_then(|mut all| all.transaction_states.pop());
-        answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotPassed::Here)
+        answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotProxied::Here)
     }
 
     /// Returns the highest `transaction.version` to advertise. At level 1, producers send every request that
@@ -233,12 +241,12 @@ impl Relay {
     }
 }
 
-impl PartitionRelay for Relay {
+impl PartitionRelay for CoordinatorProxy {
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>> {
         let image = &self.node.view().image;
         (!image.mirrors.is_empty() || image.from_memory).then(|| {
             let added = async move {
-                super::answered(self.add(i16::MAX, asked, None).await.map(|()| 0), |code| code)
+                super::proxied_response(self.add(i16::MAX, asked, None).await.map(|()| 0), |code| code)
             };
             Box::pin(added) as BoxFuture<'a, Option<i16>>
         })
@@ -269,7 +277,7 @@ async fn add_partitions(
     version: i16,
     asked: &Add,
     topics: Vec<AddPartitionsToTxnTopic>,
-) -> Result<(), NotPassed> {
+) -> Result<(), NotProxied> {
     let request = AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(text(&asked.id).into())
         .with_v3_and_below_producer_id(asked.producer.id.into())
@@ -285,15 +293,15 @@ async fn add_partitions(
     call.check(code.unwrap_or(0))
 }
 
-impl Link {
+impl CoordinatorLink {
     async fn add_offsets(
         &self,
         version: i16,
         id: &str,
         producer: Producer,
         group_id: &str,
-    ) -> Result<(), NotPassed> {
-        let mut call = self.call(Kind::Transaction, id).await?;
+    ) -> Result<(), NotProxied> {
+        let mut call = self.call(CoordinatorKind::Transaction, id).await?;
         let request = AddOffsetsToTxnRequest::default()
             .with_transactional_id(text(id).into())
             .with_producer_id(producer.id.into())
@@ -303,14 +311,14 @@ impl Link {
         call.check(answer.error_code)
     }
 
-    async fn end(&self, version: i16, mut asked: End) -> Result<Option<Producer>, NotPassed> {
+    async fn end(&self, version: i16, mut asked: End) -> Result<Option<Producer>, NotProxied> {
         let id = asked.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
         if self.is_aborting(&id, asked.producer).await? {
             self.abort_at_source(&ending, asked.producer, version).await?;
         }
-        let here = self.look_at_rest(&id).await?.filter(|here| here.producer.id == asked.producer.id);
+        let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
         // Handled locally: a transaction on local topics only, a retried request, or a fenced producer.
         let is_answered_here = |here: Transaction| {
@@ -319,7 +327,7 @@ impl Link {
                 || is_same && (here.state == State::Ongoing || asked.generation == Generation::First)
         };
         if !is_open && here.is_some_and(is_answered_here) {
-            return Err(NotPassed::Here);
+            return Err(NotProxied::Here);
         }
         if is_open && asked.is_commit {
             return self.commit(&ending, &asked).await;
@@ -330,7 +338,7 @@ impl Link {
         if !is_still_open.await? && is_open {
             return Err(Error::ConcurrentTransactions.into());
         }
-        let mut call = self.call(Kind::Transaction, &id).await?;
+        let mut call = self.call(CoordinatorKind::Transaction, &id).await?;
         let answer = call.ask(&probe(&id, asked.producer).with_committed(asked.is_commit), version).await?;
         call.check(answer.error_code)?;
         let next = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
@@ -380,7 +388,7 @@ impl Link {
     }
 
     /// Returns the local state of a transactional id, after its pending change has completed.
-    pub async fn look_at_rest(&self, id: &str) -> Result<Option<Transaction>, Error> {
+    pub async fn look_up_settled(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
             id,
             Box::new(|here, token, now_ms, effects| here.wait_for_rest(id, token, now_ms, effects)),
@@ -397,7 +405,7 @@ impl Link {
     pub async fn adopt(&self, adopt: Adopt) -> Result<Producer, Error> {
         let deadline = Instant::now() + MAX_HOLD / 2;
         loop {
-            let change: Change<'_> =
+            let change: TransactionChange<'_> =
                 Box::new(|here, token, now_ms, effects| here.adopt(adopt.clone(), token, now_ms, effects));
             match self.change(&adopt.id, change).await {
                 Err(Error::ConcurrentTransactions)
@@ -407,15 +415,15 @@ impl Link {
         }
     }
 
-    pub fn change<'a>(&'a self, id: &'a str, change: Change<'a>) -> BoxFuture<'a, Response> {
+    pub fn change<'a>(&'a self, id: &'a str, change: TransactionChange<'a>) -> BoxFuture<'a, Response> {
         Box::pin(async move { self.relay.coordinators.transactions.ask(id, change).await? })
     }
 
-    pub fn tell_not_passed(&self, id: &str) {
+    pub fn report_not_proxied(&self, id: &str) {
         let message = format!(
             "transactional id {id} cannot write to mirrored topics before cutover, because it is not mirrored: add it to \
              spec.transactionalIds"
         );
-        self.tell("TransactionNotPassedOn", message);
+        self.report_trouble("TransactionNotPassedOn", message);
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use milena_admin::Topics;
 use milena_coordinators::groups::OffsetChange;
-use milena_mirror::{coordinators::Place, topics::Listing};
+use milena_mirror::{coordinators::TopicPartition, topics::Listing};
 
-use super::{follow::Unfinished, follow_groups::Group, link::Link};
-use crate::topics::{follow::side_by_side, logs::Log};
+use super::{follow::Unfinished, follow_groups::Group, link::CoordinatorLink};
+use crate::topics::{follow::run_concurrently, logs::Log};
 
-impl Link {
+impl CoordinatorLink {
     /// Removes the changes that must not be applied. Offsets move back or are deleted only after a comparison of the logs.
     ///
     /// # Errors
@@ -52,7 +52,10 @@ impl Link {
     }
 
     /// Returns the partitions whose logs here may be prefixes of the source's.
-    async fn matching_logs(&self, places: &BTreeSet<Place>) -> milena_admin::Result<BTreeSet<Place>> {
+    async fn matching_logs(
+        &self,
+        places: &BTreeSet<TopicPartition>,
+    ) -> milena_admin::Result<BTreeSet<TopicPartition>> {
         let mut names: Vec<&str> = places.iter().map(|(topic, _)| &**topic).collect();
         names.dedup();
         let source = self.mirror.source().await?;
@@ -63,13 +66,13 @@ impl Link {
             let Some((here, there)) = view.image.topic(name).zip(listing.topic(name)) else { continue };
             let own = view.hosted.partition(here.id, *index).map(|own| &**own);
             if let (Ok(ours), Ok(theirs)) =
-                (Log::here(peers, here, *index, own), Log::there(&source, name, there, *index))
+                (Log::in_this_cluster(peers, here, *index, own), Log::at_source(&source, name, there, *index))
             {
                 jobs.push(async move {
                     ours.compare_with(theirs).await.ok()?.logs.may_be_prefix().then(|| place.clone())
                 });
             }
         }
-        Ok(side_by_side(jobs).await.into_iter().flatten().collect())
+        Ok(run_concurrently(jobs).await.into_iter().flatten().collect())
     }
 }

@@ -16,7 +16,9 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Connection, Pending};
 use milena_crds::mirror::Phase;
-use milena_mirror::records::{Answer, Cursor, Fault, Fingerprint, OwnLog as _, Step, Taken, rewrite};
+use milena_mirror::records::{
+    Cursor, Fault, FetchedPartition, Fingerprint, LocalLog as _, NewBatches, Step, rewrite,
+};
 use milena_node::memory;
 use milena_records::Batches;
 use milena_replicas::{Partition, clock::now_ms};
@@ -29,56 +31,68 @@ use tokio::{
 
 use super::{
     Mirror, duration,
-    ends::{EARLIEST, LATEST, list_offsets},
-    fault_of, fault_of_code,
-    route::Place,
+    end_offsets::{EARLIEST, LATEST, list_offsets},
+    fault_of, fault_of_code, monotonic_ms,
+    route::SourcePartition,
     session::{Entry, Key, Session},
-    slot::{LogOf, Slot},
-    steady_ms,
+    slot::{ReplicaLog, Slot},
 };
 
 /// Maximum time that the source waits for records, in milliseconds.
 const MAX_WAIT_MS: i32 = 500;
 /// Initial and maximum response size limit, in bytes. The limit grows while responses arrive quickly.
-const ANSWER_BYTES: (usize, usize) = (128 << 10, 4 << 20);
+const RESPONSE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
 /// Number of links that can each use the maximum response size. More links share the same total.
 const FULL_LINKS: usize = 4;
 /// Response time in milliseconds above which the size limit is halved.
-const SLOW_ANSWER_MS: i64 = 2_000;
+const SLOW_RESPONSE_MS: i64 = 2_000;
 /// Longest gap between responses, in milliseconds, in which a topic is assumed not to be deleted, re-created
 /// and refilled beyond its old end.
-const NO_BREAK_MS: i64 = 2_000;
+const MAX_RESPONSE_GAP_MS: i64 = 2_000;
 /// Delay after an immediate response without new records.
 const IDLE_BACKOFF: Duration = Duration::from_millis(10);
 /// Sentinel for an unset time.
 const NEVER: i64 = -1;
 
 /// The handle of the task that fetches from one source broker.
-pub(super) struct Link {
+pub(super) struct FetchLink {
     pub cluster: Cluster,
     pub broker: i32,
-    added: mpsc::UnboundedSender<(Arc<Slot>, u64, Place)>,
+    added: mpsc::UnboundedSender<(Arc<Slot>, u64, SourcePartition)>,
     /// Whether some of its partitions have been closed or rerouted.
     has_stale: AtomicBool,
-    heard_at: AtomicI64,
-    asked_at: AtomicI64,
+    last_response_at: AtomicI64,
+    requested_at: AtomicI64,
     /// The last time at which a response was well below its size limit.
-    roomy_at: AtomicI64,
+    had_spare_capacity_at: AtomicI64,
 }
 
-impl Link {
-    pub fn start(mirror: &Arc<Mirror>, cluster: &Cluster, broker: i32, tasks: &mut JoinSet<()>) -> Arc<Link> {
+impl FetchLink {
+    pub fn start(
+        mirror: &Arc<Mirror>,
+        cluster: &Cluster,
+        broker: i32,
+        tasks: &mut JoinSet<()>,
+    ) -> Arc<FetchLink> {
         let (added, inbox) = mpsc::unbounded_channel();
-        let [heard_at, asked_at, roomy_at] = [NEVER; 3].map(AtomicI64::new);
+        let [last_response_at, requested_at, had_spare_capacity_at] = [NEVER; 3].map(AtomicI64::new);
         let (cluster, has_stale) = (cluster.clone(), AtomicBool::new(false));
-        let link = Arc::new(Link { cluster, broker, added, has_stale, heard_at, asked_at, roomy_at });
+        let link = Arc::new(FetchLink {
+            cluster,
+            broker,
+            added,
+            has_stale,
+            last_response_at,
+            requested_at,
+            had_spare_capacity_at,
+        });
         let fetcher = Fetcher {
             fetched_bytes: mirror.node.metrics.mirrors.fetched_bytes(&mirror.name),
             mirror: mirror.clone(),
             link: link.clone(),
             inbox,
             session: Session::default(),
-            max_bytes: ANSWER_BYTES.0,
+            max_bytes: RESPONSE_BYTES.0,
             rewritten: Vec::new(),
         };
         tasks.spawn(fetcher.run());
@@ -86,7 +100,7 @@ impl Link {
     }
 
     /// Fetches a partition for as long as `ticket` is the slot's current ticket.
-    pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: Place) {
+    pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
         // The task outlives every route to this link.
         let _ = self.added.send((slot, ticket, place));
     }
@@ -96,25 +110,25 @@ impl Link {
         self.has_stale.store(true, Ordering::Release);
     }
 
-    pub fn heard_at(&self) -> i64 {
-        self.heard_at.load(Ordering::Relaxed)
+    pub fn last_response_at(&self) -> i64 {
+        self.last_response_at.load(Ordering::Relaxed)
     }
 
     /// Returns how long the current request has waited for the source, in milliseconds.
     pub fn waits_for(&self, now: i64) -> i64 {
-        Some(self.asked_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
+        Some(self.requested_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
 
     /// Returns the last time at which a response was well below its size limit.
-    pub fn roomy_at(&self) -> i64 {
-        self.roomy_at.load(Ordering::Relaxed)
+    pub fn had_spare_capacity_at(&self) -> i64 {
+        self.had_spare_capacity_at.load(Ordering::Relaxed)
     }
 }
 
 struct Fetcher {
     mirror: Arc<Mirror>,
-    link: Arc<Link>,
-    inbox: mpsc::UnboundedReceiver<(Arc<Slot>, u64, Place)>,
+    link: Arc<FetchLink>,
+    inbox: mpsc::UnboundedReceiver<(Arc<Slot>, u64, SourcePartition)>,
     session: Session,
     max_bytes: usize,
     /// Reusable buffer for rewritten batches.
@@ -123,11 +137,11 @@ struct Fetcher {
 }
 
 /// Fetched batches that have yet to be appended.
-struct Due {
+struct PendingAppend {
     key: Key,
     slot: Arc<Slot>,
     records: Bytes,
-    taken: Taken,
+    taken: NewBatches,
 }
 
 impl Fetcher {
@@ -135,10 +149,10 @@ impl Fetcher {
         while let Some(added) = self.inbox.recv().await {
             self.add(added);
             let ended = self.fetch().await;
-            self.link.asked_at.store(NEVER, Ordering::Relaxed);
+            self.link.requested_at.store(NEVER, Ordering::Relaxed);
             if let Err(error) = ended {
                 // Queued partitions were routed with metadata from before the failure, so they fail too.
-                self.take_news();
+                self.apply_route_changes();
                 let fault = fault_of(&error);
                 self.session.entries().for_each(|(_, entry)| entry.slot.fail(entry.ticket, fault.clone()));
                 self.mirror.records.unrouted.notify_one();
@@ -147,7 +161,7 @@ impl Fetcher {
         }
     }
 
-    fn add(&mut self, (slot, ticket, place): (Arc<Slot>, u64, Place)) {
+    fn add(&mut self, (slot, ticket, place): (Arc<Slot>, u64, SourcePartition)) {
         let loss = match &*slot.status.lock() {
             status if status.ticket == ticket => status.loss.clone(),
             _ => return,
@@ -155,11 +169,11 @@ impl Fetcher {
         let view = self.mirror.node.view();
         let origin = view.image.topic_by_id(slot.replica.topic_id).and_then(|topic| topic.origin.as_ref());
         let has_topic_id = origin.is_some_and(|origin| origin.id == Some(place.topic_id));
-        let cursor = Cursor::new(&LogOf(&slot.replica), loss.as_ref()).with_topic_id(has_topic_id);
+        let cursor = Cursor::new(&ReplicaLog(&slot.replica), loss.as_ref()).with_topic_id(has_topic_id);
         self.session.add(slot, ticket, place, cursor);
     }
 
-    fn take_news(&mut self) {
+    fn apply_route_changes(&mut self) {
         if self.link.has_stale.swap(false, Ordering::AcqRel) {
             let stale =
                 self.session.entries().filter(|(_, entry)| entry.slot.status.lock().ticket != entry.ticket);
@@ -181,9 +195,9 @@ impl Fetcher {
 
     /// Fetches over one connection, until it fails or no partition is left.
     async fn fetch(&mut self) -> milena_admin::Result<()> {
-        self.link.asked_at.store(steady_ms(), Ordering::Relaxed);
+        self.link.requested_at.store(monotonic_ms(), Ordering::Relaxed);
         let connection = self.link.cluster.apart(self.link.broker).await?;
-        self.max_bytes = ANSWER_BYTES.0;
+        self.max_bytes = RESPONSE_BYTES.0;
         let (mut due, mut pause) = (Vec::new(), Duration::ZERO);
         loop {
             if !pause.is_zero() || !self.mirror.records.throttle.pause().is_zero() {
@@ -195,7 +209,7 @@ impl Fetcher {
                     sleep(pause).await;
                 }
             }
-            self.take_news();
+            self.apply_route_changes();
             if self.session.is_empty() {
                 return Ok(());
             }
@@ -204,20 +218,21 @@ impl Fetcher {
             // Let the connection's task send the request before this task blocks on the disk.
             yield_now().await;
             self.store(&mut due);
-            let asked_at = steady_ms();
-            self.link.asked_at.store(asked_at, Ordering::Relaxed);
+            let requested_at = monotonic_ms();
+            self.link.requested_at.store(requested_at, Ordering::Relaxed);
             let (pending, limit) = sent?;
             let answer = pending.answer().await?;
-            self.link.asked_at.store(NEVER, Ordering::Relaxed);
-            let now = steady_ms();
-            if Session::goes_by_names(version) && now - self.link.heard_at() > NO_BREAK_MS {
-                self.session.entries().for_each(|(_, entry)| entry.cursor.doubt());
+            self.link.requested_at.store(NEVER, Ordering::Relaxed);
+            let now = monotonic_ms();
+            if Session::uses_topic_names(version) && now - self.link.last_response_at() > MAX_RESPONSE_GAP_MS
+            {
+                self.session.entries().for_each(|(_, entry)| entry.cursor.request_check());
             }
-            self.adapt_limits(&answer, limit, now - asked_at);
+            self.adapt_limits(&answer, limit, now - requested_at);
             let throttled = duration(answer.throttle_time_ms.into());
-            let has_moved = self.take_answer(&connection, answer, &mut due).await?;
-            self.link.heard_at.store(now, Ordering::Relaxed);
-            let is_hasty = !has_moved && duration(now - asked_at) < IDLE_BACKOFF;
+            let has_moved = self.handle_response(&connection, answer, &mut due).await?;
+            self.link.last_response_at.store(now, Ordering::Relaxed);
+            let is_hasty = !has_moved && duration(now - requested_at) < IDLE_BACKOFF;
             pause = if is_hasty { throttled.max(IDLE_BACKOFF) } else { throttled };
         }
     }
@@ -229,11 +244,11 @@ impl Fetcher {
         version: i16,
     ) -> milena_admin::Result<(Pending<FetchRequest>, usize)> {
         let records = &self.mirror.records;
-        let share = memory::budgets().answer_bytes().min(ANSWER_BYTES.1) * FULL_LINKS
+        let share = memory::budgets().answer_bytes().min(RESPONSE_BYTES.1) * FULL_LINKS
             / records.links.load(Ordering::Relaxed).max(FULL_LINKS);
-        let limit = self.max_bytes.min(share.max(ANSWER_BYTES.0)).min(records.throttle.piece());
+        let limit = self.max_bytes.min(share.max(RESPONSE_BYTES.0)).min(records.throttle.piece());
         let bytes = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
-        let request = self.session.request(version, bytes(ANSWER_BYTES.1));
+        let request = self.session.request(version, bytes(RESPONSE_BYTES.1));
         let request = request.with_max_wait_ms(MAX_WAIT_MS).with_min_bytes(1).with_max_bytes(bytes(limit));
         Ok((connection.send(&request, version).await?, limit))
     }
@@ -244,26 +259,26 @@ impl Fetcher {
             partitions.filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
         self.mirror.records.throttle.took(bytes);
         self.fetched_bytes.inc_by(u64::try_from(bytes).unwrap_or(0));
-        if took_ms > SLOW_ANSWER_MS {
-            self.max_bytes = (self.max_bytes / 2).max(ANSWER_BYTES.0);
+        if took_ms > SLOW_RESPONSE_MS {
+            self.max_bytes = (self.max_bytes / 2).max(RESPONSE_BYTES.0);
         } else if bytes > 0 {
-            self.max_bytes = (self.max_bytes * 2).min(ANSWER_BYTES.1);
+            self.max_bytes = (self.max_bytes * 2).min(RESPONSE_BYTES.1);
         } else {
             self.rewritten = Vec::new();
         }
         if bytes <= limit / 2 && answer.throttle_time_ms == 0 {
-            self.link.roomy_at.store(steady_ms(), Ordering::Relaxed);
+            self.link.had_spare_capacity_at.store(monotonic_ms(), Ordering::Relaxed);
         }
     }
 
     /// Handles each partition of a fetch response. Returns whether any fetch offset changed.
-    async fn take_answer(
+    async fn handle_response(
         &mut self,
         connection: &Connection,
         answer: FetchResponse,
-        due: &mut Vec<Due>,
+        due: &mut Vec<PendingAppend>,
     ) -> milena_admin::Result<bool> {
-        self.session.on_answer(&answer);
+        self.session.on_response(&answer);
         let ends_session = [
             ResponseError::FetchSessionIdNotFound,
             ResponseError::InvalidFetchSessionEpoch,
@@ -284,7 +299,7 @@ impl Fetcher {
                 } else if let Some(fault) = fault_of_code(data.error_code) {
                     self.fail(&key, fault);
                 } else {
-                    has_moved |= self.take_partition(&key, data, due);
+                    has_moved |= self.handle_partition(&key, data, due);
                 }
             }
         }
@@ -294,12 +309,13 @@ impl Fetcher {
         Ok(has_moved)
     }
 
-    fn take_partition(&mut self, key: &Key, data: PartitionData, due: &mut Vec<Due>) -> bool {
+    fn handle_partition(&mut self, key: &Key, data: PartitionData, due: &mut Vec<PendingAppend>) -> bool {
         let Some(Entry { slot, ticket, cursor, .. }) = self.session.entry(key) else { return false };
         let (records, asked, log) =
-            (data.records.unwrap_or_default(), cursor.next_offset(), LogOf(&slot.replica));
-        let answer = Answer { start: data.log_start_offset, end: data.high_watermark, records: &records };
-        let taken = match cursor.on_answer(&answer, &log) {
+            (data.records.unwrap_or_default(), cursor.next_offset(), ReplicaLog(&slot.replica));
+        let answer =
+            FetchedPartition { start: data.log_start_offset, end: data.high_watermark, records: &records };
+        let taken = match cursor.on_response(&answer, &log) {
             Step::Stop(fault) => {
                 self.fail(key, fault);
                 return false;
@@ -310,7 +326,7 @@ impl Fetcher {
         if let Some((records, taken)) = &taken {
             slot.check_tombstones(records, taken.from);
         }
-        let (now, mut status) = (steady_ms(), slot.status.lock());
+        let (now, mut status) = (monotonic_ms(), slot.status.lock());
         if status.ticket != *ticket {
             return false;
         }
@@ -333,18 +349,18 @@ impl Fetcher {
             .as_ref()
             .filter(|(_, taken)| taken.timestamp > 0)
             .map(|(_, taken)| now_ms() - taken.timestamp);
-        status.lag.on_answer(position, data.high_watermark, age, heard.unwrap_or(NEVER), now);
+        status.lag.on_response(position, data.high_watermark, age, heard.unwrap_or(NEVER), now);
         if cursor.follows() {
             slot.note_following(&mut status);
             (status.source_start, status.source_stable) = (data.log_start_offset, data.last_stable_offset);
         } else {
-            status.note_unsure();
+            status.note_unverified();
         }
         if let Some((records, taken)) = taken {
-            if let Some(end) = Fingerprint::end_of_others(&records, &status.passed_on) {
+            if let Some(end) = Fingerprint::end_of_direct_writes(&records, &status.proxied) {
                 status.of_others = Some((end, now));
             }
-            due.push(Due { key: key.clone(), slot: slot.clone(), records, taken });
+            due.push(PendingAppend { key: key.clone(), slot: slot.clone(), records, taken });
         }
         drop(status);
         if cursor.follows() {
@@ -361,7 +377,7 @@ impl Fetcher {
     async fn find_range(
         &mut self,
         connection: &Connection,
-        lacking: &[(Key, Place)],
+        lacking: &[(Key, SourcePartition)],
     ) -> milena_admin::Result<()> {
         let asked: Vec<_> = lacking.iter().map(|(key, place)| (key.clone(), place.leader_epoch)).collect();
         let starts = list_offsets(connection, &asked, EARLIEST).await?;
@@ -378,8 +394,8 @@ impl Fetcher {
         Ok(())
     }
 
-    fn store(&mut self, due: &mut Vec<Due>) {
-        for Due { key, slot, records, taken } in due.drain(..) {
+    fn store(&mut self, due: &mut Vec<PendingAppend>) {
+        for PendingAppend { key, slot, records, taken } in due.drain(..) {
             let (leader_epoch, offset) = (slot.replica.state().leader_epoch, taken.from);
             let stored = rewrite(&records, leader_epoch, &mut self.rewritten)
                 .map_err(|error| Fault::Unreadable { offset, reason: error.to_string() })
@@ -412,7 +428,7 @@ fn ends_open_transaction(records: &[u8], replica: &Partition) -> bool {
 
 /// Moves the cursor into the source's range `start..end`, or fails if that would be unsafe.
 fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
-    let (replica, log) = (&entry.slot.replica, LogOf(&entry.slot.replica));
+    let (replica, log) = (&entry.slot.replica, ReplicaLog(&entry.slot.replica));
     let own_end = log.end();
     match entry.cursor.on_out_of_range(start, end, &log) {
         Step::Stop(fault) => return Err(fault),
@@ -426,6 +442,6 @@ fn skip(entry: &mut Entry, start: i64, end: i64) -> Result<(), Fault> {
         }
         Step::Nothing | Step::Store(_) => {}
     }
-    entry.slot.status.lock().note_unsure();
+    entry.slot.status.lock().note_unverified();
     Ok(())
 }

@@ -22,9 +22,9 @@ use uuid::Uuid;
 
 use super::{
     Mirror, duration, fault_of, fault_of_code,
-    link::Link,
+    link::FetchLink,
+    monotonic_ms,
     slot::{Route, Slot},
-    steady_ms,
 };
 
 /// Interval between metadata refreshes while nothing fails, in milliseconds.
@@ -48,9 +48,9 @@ pub(super) async fn route_slots(mirror: Arc<Mirror>) {
                 status.retry_at = 0;
             }
         }
-        let now = steady_ms();
-        let asks_all = records.leaders_doubted.swap(false, Ordering::AcqRel)
-            || now >= asked_all_at + METADATA_MAX_AGE_MS;
+        let now = monotonic_ms();
+        let asks_all =
+            records.leaders_stale.swap(false, Ordering::AcqRel) || now >= asked_all_at + METADATA_MAX_AGE_MS;
         if asks_all {
             asked_all_at = now;
         }
@@ -78,7 +78,7 @@ pub(super) async fn route_slots(mirror: Arc<Mirror>) {
 /// One link for each source broker that has led a mirrored partition. Dropping this value stops their tasks.
 #[derive(Default)]
 struct Links {
-    by_broker: HashMap<i32, Arc<Link>>,
+    by_broker: HashMap<i32, Arc<FetchLink>>,
     tasks: JoinSet<()>,
 }
 
@@ -100,7 +100,7 @@ impl Links {
                     };
                     // Keep a working route after a transient fault, because the broker that was asked may
                     // have stale metadata.
-                    if !has_route || !fault.may_pass() {
+                    if !has_route || !fault.is_transient() {
                         slot.fail(ticket, fault);
                     }
                 }
@@ -109,12 +109,14 @@ impl Links {
         mirror.records.links.store(self.by_broker.len(), Ordering::Relaxed);
     }
 
-    fn link(&mut self, mirror: &Arc<Mirror>, cluster: &Cluster, broker: i32) -> &Arc<Link> {
-        self.by_broker.entry(broker).or_insert_with(|| Link::start(mirror, cluster, broker, &mut self.tasks))
+    fn link(&mut self, mirror: &Arc<Mirror>, cluster: &Cluster, broker: i32) -> &Arc<FetchLink> {
+        self.by_broker
+            .entry(broker)
+            .or_insert_with(|| FetchLink::start(mirror, cluster, broker, &mut self.tasks))
     }
 }
 
-fn assign(slot: &Arc<Slot>, link: &Arc<Link>, place: Place) {
+fn assign(slot: &Arc<Slot>, link: &Arc<FetchLink>, place: SourcePartition) {
     let mut status = slot.status.lock();
     let stays = |route: &Route| {
         let is_same = Arc::ptr_eq(&route.link, link) && route.leader_epoch == place.leader_epoch;
@@ -131,7 +133,7 @@ fn assign(slot: &Arc<Slot>, link: &Arc<Link>, place: Place) {
 
 /// A partition's leader and topic id at the source.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct SourcePartition {
     pub leader: i32,
     pub leader_epoch: i32,
     pub topic_id: Uuid,
@@ -160,7 +162,8 @@ impl SourceTopics {
         let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
             cluster.leave_entrance();
             return Err(Fault::Unreachable(format!(
-                "the source did not respond to a Metadata request within {} s", METADATA_TIMEOUT.as_secs()
+                "the source did not respond to a Metadata request within {} s",
+                METADATA_TIMEOUT.as_secs()
             )));
         };
         let MetadataResponse { cluster_id, topics, .. } = answer.map_err(|error| fault_of(&error))?;
@@ -176,7 +179,7 @@ impl SourceTopics {
     }
 
     /// Returns the source's leader for a replica's partition.
-    pub fn place(&self, view: &View, replica: &Partition) -> Result<Place, Fault> {
+    pub fn place(&self, view: &View, replica: &Partition) -> Result<SourcePartition, Fault> {
         let origin = view.image.topic_by_id(replica.topic_id).and_then(|topic| topic.origin.as_ref());
         if let Some((origin, now)) = origin.zip(self.cluster_id.as_ref())
             && !origin.cluster.is_empty()
@@ -198,6 +201,6 @@ impl SourceTopics {
         if leader_id.0 < 0 {
             return Err(Fault::Unreachable("the partition has no leader at the source".to_owned()));
         }
-        Ok(Place { leader: leader_id.0, leader_epoch: *leader_epoch, topic_id: topic.topic_id })
+        Ok(SourcePartition { leader: leader_id.0, leader_epoch: *leader_epoch, topic_id: topic.topic_id })
     }
 }

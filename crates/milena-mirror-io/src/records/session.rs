@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use milena_mirror::records::Cursor;
 use uuid::Uuid;
 
-use super::{route::Place, slot::Slot, topic_name};
+use super::{route::SourcePartition, slot::Slot, topic_name};
 
 /// Versions of Fetch: the first with sessions, the last with topic names, and the first with topic ids.
 const WITH_SESSIONS: i16 = 7;
@@ -29,7 +29,7 @@ pub(super) type Key = (Arc<str>, i32);
 pub(super) struct Entry {
     pub slot: Arc<Slot>,
     pub ticket: u64,
-    pub place: Place,
+    pub place: SourcePartition,
     pub cursor: Cursor,
     /// The number of the last request that returned records. The partitions that have waited longest are
     /// listed first, because responses have a size limit.
@@ -56,7 +56,7 @@ impl Session {
     }
 
     /// Adds a partition to the session.
-    pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: Place, cursor: Cursor) {
+    pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
         // The source omits unchanged partitions that are already in the session, but the cursor's check needs
@@ -140,14 +140,14 @@ impl Session {
     }
 
     /// Updates the session id and epoch from a response.
-    pub fn on_answer(&mut self, answer: &FetchResponse) {
+    pub fn on_response(&mut self, answer: &FetchResponse) {
         self.id = if answer.error_code == 0 { answer.session_id } else { 0 };
         self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
     }
 
     /// Returns whether this version identifies topics by name, so that a re-created topic could be mistaken
     /// for the old one.
-    pub fn goes_by_names(version: i16) -> bool {
+    pub fn uses_topic_names(version: i16) -> bool {
         version < BY_ID
     }
 }

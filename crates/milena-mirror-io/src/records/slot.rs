@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_mirror::records::{Fault, Fingerprint, LagClock, OwnLog};
+use milena_mirror::records::{Fault, Fingerprint, LagClock, LocalLog};
 use milena_replicas::{Partition, stalls::watched};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{link::Link, steady_ms};
+use super::{link::FetchLink, monotonic_ms};
 
 /// Retry delay in milliseconds for a partition whose records the source has lost or returns corrupt.
 const STOPPED_RETRY_MS: i64 = 30_000;
@@ -28,7 +28,7 @@ pub(crate) struct Slot {
 /// The link and identity of a partition at the source.
 #[derive(Clone)]
 pub(super) struct Route {
-    pub link: Arc<Link>,
+    pub link: Arc<FetchLink>,
     /// The source's leader epoch, or -1 if it does not report one.
     pub leader_epoch: i32,
     /// The source's topic id, or nil if it has none.
@@ -45,7 +45,7 @@ pub(super) struct Status {
     pub retry_at: i64,
     pub is_closed: bool,
     /// The time since which the log is not verified as a prefix of the source's, or `None` while it is.
-    pub unsure_since: Option<i64>,
+    pub unverified_since: Option<i64>,
     /// The last fault that interrupted fetching.
     pub fault: Option<Fault>,
     /// The fault that says that the source lost records. It is kept separately, so that other faults cannot
@@ -64,7 +64,7 @@ pub(super) struct Status {
     /// The first offset of a transaction whose marker seems to be missing, and the time of detection.
     pub undecided: Option<(i64, i64)>,
     /// Proxied batches that have not been fetched back yet.
-    pub passed_on: Vec<Fingerprint>,
+    pub proxied: Vec<Fingerprint>,
     /// The end offset of the last fetched batch that this broker did not proxy, and its arrival time.
     pub of_others: Option<(i64, i64)>,
     /// A cutover round, and the source's end offset after proxying stopped in that round.
@@ -75,13 +75,13 @@ pub(super) struct Status {
 
 impl Slot {
     pub fn new(replica: Arc<Partition>) -> Slot {
-        let now = steady_ms();
+        let now = monotonic_ms();
         let status = Status {
             route: None,
             ticket: 0,
             retry_at: 0,
             is_closed: false,
-            unsure_since: Some(now),
+            unverified_since: Some(now),
             fault: None,
             loss: None,
             missed: None,
@@ -91,7 +91,7 @@ impl Slot {
             source_start: -1,
             source_stable: -1,
             undecided: None,
-            passed_on: Vec::new(),
+            proxied: Vec::new(),
             of_others: None,
             asked_end: None,
             checked_end: None,
@@ -101,7 +101,7 @@ impl Slot {
 
     /// Takes over an earlier leader's finding that the source lacks records of this log. Only equal records clear it.
     pub fn assume_diverged(&self) {
-        let log = LogOf(&self.replica);
+        let log = ReplicaLog(&self.replica);
         if log.start() < log.end() {
             self.status.lock().loss = Some(Fault::Differs { offset: log.end() - 1 });
         }
@@ -131,8 +131,8 @@ impl Slot {
             return;
         }
         status.unroute();
-        let now = steady_ms();
-        let lasted = now - status.unsure_since.unwrap_or(now);
+        let now = monotonic_ms();
+        let lasted = now - status.unverified_since.unwrap_or(now);
         let is_stopped = fault.is_loss() || matches!(fault, Fault::Unreadable { .. });
         let pause = if is_stopped { STOPPED_RETRY_MS } else { (lasted / 4).clamp(RETRY_MS.0, RETRY_MS.1) };
         status.retry_at = now + pause;
@@ -144,7 +144,7 @@ impl Slot {
 
     /// Records that the log is verified as a prefix of the source's.
     pub(super) fn note_following(&self, status: &mut Status) {
-        (status.unsure_since, status.fault) = (None, None);
+        (status.unverified_since, status.fault) = (None, None);
         if status.loss.take().is_some() {
             info!(partition = %self.replica.name(), "the source's log matches again; mirroring resumed");
         }
@@ -153,7 +153,7 @@ impl Slot {
     /// Records that the source deleted these offsets before they were fetched.
     pub fn note_missed(&self, from: i64, to: i64) {
         warn!(partition = %self.replica.name(), from, to, "the source deleted records before they were mirrored");
-        self.status.lock().missed = Some((Fault::Missed { from, to }, steady_ms()));
+        self.status.lock().missed = Some((Fault::Missed { from, to }, monotonic_ms()));
     }
 }
 
@@ -167,30 +167,30 @@ impl Status {
             route.link.sweep();
         }
         self.ticket += 1;
-        self.note_unsure();
+        self.note_unverified();
     }
 
     /// Records that the log must be compared with the source's again.
-    pub fn note_unsure(&mut self) {
-        self.unsure_since.get_or_insert_with(steady_ms);
+    pub fn note_unverified(&mut self) {
+        self.unverified_since.get_or_insert_with(monotonic_ms);
         self.asked_end = None;
     }
 
     /// Returns the route, if the log is verified as a prefix of the source's.
-    pub fn sure_route(&self) -> Option<&Route> {
-        self.route.as_ref().filter(|_| self.unsure_since.is_none())
+    pub fn verified_route(&self) -> Option<&Route> {
+        self.route.as_ref().filter(|_| self.unverified_since.is_none())
     }
 
     /// Returns the time of the source's last response, if the partition is following.
     pub fn heard(&self) -> Option<i64> {
-        self.sure_route().map(|route| route.link.heard_at())
+        self.verified_route().map(|route| route.link.last_response_at())
     }
 }
 
 /// Adapts a replica's log for comparison with the source's.
-pub(super) struct LogOf<'a>(pub &'a Partition);
+pub(super) struct ReplicaLog<'a>(pub &'a Partition);
 
-impl OwnLog for LogOf<'_> {
+impl LocalLog for ReplicaLog<'_> {
     fn start(&self) -> i64 {
         self.0.reader().log_start_offset()
     }

@@ -1,14 +1,14 @@
 //! Blocks the cutover of a compacted topic that may have missed tombstones, because deleted keys would reappear.
 
 use milena_crds::mirror::Blocker;
-use milena_mirror::records::{OwnLog as _, first_gap};
+use milena_mirror::records::{LocalLog as _, first_gap};
 use milena_records::BatchHeader;
 use milena_replicas::clock::now_ms;
 use tracing::warn;
 
 use super::{
-    slot::{LogOf, Slot},
-    steady_ms,
+    monotonic_ms,
+    slot::{ReplicaLog, Slot},
 };
 
 impl Slot {
@@ -26,10 +26,10 @@ impl Slot {
             status.lag.complete_at(status.heard()).or(status.resumed_from)
         };
         let complete_at = known.unwrap_or_else(|| self.estimate_complete_at(log_end));
-        let is_late = steady_ms().saturating_sub(complete_at) > config.log.delete_retention_ms;
+        let is_late = monotonic_ms().saturating_sub(complete_at) > config.log.delete_retention_ms;
         // An empty log has no value that a missed tombstone would have deleted.
         if is_late
-            && log_end > LogOf(&self.replica).start()
+            && log_end > ReplicaLog(&self.replica).start()
             && let Some(offset) = first_gap(records, log_end)
             && !std::mem::replace(&mut self.status.lock().has_missed_tombstones, true)
         {
@@ -39,11 +39,11 @@ impl Slot {
 
     /// Estimates when the log was last complete from its newest batch. A new leader has no other information.
     fn estimate_complete_at(&self, log_end: i64) -> i64 {
-        let log = LogOf(&self.replica);
+        let log = ReplicaLog(&self.replica);
         let newest = (log_end > log.start()).then(|| log.batch_at(log_end.saturating_sub(1)).ok()).flatten();
         let header = newest.and_then(|bytes| BatchHeader::parse(&bytes).ok());
         let age_ms = header.map_or(0, |header| now_ms().saturating_sub(header.max_timestamp).max(0));
-        *self.status.lock().resumed_from.insert(steady_ms().saturating_sub(age_ms))
+        *self.status.lock().resumed_from.insert(monotonic_ms().saturating_sub(age_ms))
     }
 
     /// Returns the blocker for a partition that may have missed tombstones.

@@ -17,7 +17,7 @@ use milena_replicas::{Hold, Partition, View};
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::{follow::side_by_side, logs::Log};
+use super::{follow::run_concurrently, logs::Log};
 use crate::Mirror;
 
 /// The name of this task in the mirror's report.
@@ -138,7 +138,7 @@ impl Claimer {
         let listing = Listing::of(&source.metadata(&Topics::Named(&names)).await?);
         let jobs: Vec<_> = pending.iter().map(|one| one.compare(&source, &listing)).collect();
         let mut result = Ok(());
-        for compared in side_by_side(jobs).await {
+        for compared in run_concurrently(jobs).await {
             match compared {
                 Ok((key, compared)) => {
                     if let Some(blocked) = self.blocked.get_mut(&key) {
@@ -168,8 +168,8 @@ impl Pending {
         let (topic, index) = (&*self.topic, self.replica.index);
         let matches = match listing.topic(&topic.name).filter(|there| index < there.partitions()) {
             Some(there) => {
-                let theirs = Log::there(source, &topic.name, there, index)?;
-                partition_matches(topic, there, index, &Log::Own(&self.replica).compare_with(theirs).await?)
+                let theirs = Log::at_source(source, &topic.name, there, index)?;
+                partition_matches(topic, there, index, &Log::Local(&self.replica).compare_with(theirs).await?)
             }
             None => false,
         };

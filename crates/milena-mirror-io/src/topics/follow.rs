@@ -22,32 +22,31 @@ use milena_crds::{
     settings::Config,
 };
 use milena_mirror::topics::{
-    Difference, Listing, SourceTopic, belongs_to,
+    Difference, Listing, SourceTopic, belongs_to, blocking_trouble,
     claims::check_topic,
     compare,
-    deletions::{DeletionGuard, Deletions, Fate, Review, fate_of},
-    first_few, free_id, is_taken_by, outdated_plan, replicas_here,
-    settings::{Defaults, SourceSettings, cautious},
-    skipped_after_cutover, stopping, told,
+    configs::{Defaults, SourceConfigs, fallback_config},
+    deletions::{DeletionGuard, Deletions, Review, SourceTopicState, source_topic_state},
+    first_few, free_id, outdated_plan, replicas_here, selects_topic, skipped_after_cutover, warning_trouble,
 };
 use milena_node::{node::Node, peers::Peers, topics};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
-use super::{ask, logs::Log, rights::Rights};
+use super::{acls::AclSync, logs::Log, requests};
 use crate::Mirror;
 
 /// Maximum number of topics per DescribeConfigs request. The response has a few kilobytes per topic.
-pub const SETTINGS_AT_ONCE: usize = 500;
+pub const TOPICS_PER_REQUEST: usize = 500;
 /// Maximum number of concurrent jobs, such as writes to the control plane.
-const CHANGES_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_JOBS: usize = 32;
 /// Delay before a rejected claim is checked again.
-const CLAIM_AGAIN: Duration = Duration::from_secs(10);
+const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Time after which a remaining difference is reported as a trouble.
 const OVERDUE: Duration = Duration::from_secs(60);
 /// Time for which a condition reports that a topic was re-created.
-const MADE_ANEW_TOLD_FOR: Duration = Duration::from_secs(600);
+const RECREATED_REPORT_TIME: Duration = Duration::from_secs(600);
 
 /// The state that the comparing broker keeps between comparisons. It is safe to lose.
 pub struct Follower {
@@ -58,13 +57,13 @@ pub struct Follower {
     differing: BTreeMap<String, Instant>,
     deletions: Deletions,
     guard: DeletionGuard,
-    made_anew: BTreeMap<Arc<str>, Instant>,
+    recreated: BTreeMap<Arc<str>, Instant>,
     /// Rejected claims by local topic id, with the time and the reason.
     refused: HashMap<Uuid, (Instant, Trouble)>,
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
-    unfollowed: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
-    rights: Rights,
+    unmirrored_configs: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
+    acls: AclSync,
 }
 
 /// Cycles through all topics in batches.
@@ -84,15 +83,15 @@ impl Rotation {
         }
         let from = self.0.take().map_or(Bound::Unbounded, Bound::Excluded);
         let rest = image.topics.range::<_, Arc<str>>((from, Bound::Unbounded)).map(|(_, topic)| &**topic);
-        let next: Vec<&Topic> = rest.filter(|topic| is_wanted(topic)).take(SETTINGS_AT_ONCE).collect();
-        self.0 = next.last().filter(|_| next.len() == SETTINGS_AT_ONCE).map(|last| last.name.clone());
+        let next: Vec<&Topic> = rest.filter(|topic| is_wanted(topic)).take(TOPICS_PER_REQUEST).collect();
+        self.0 = next.last().filter(|_| next.len() == TOPICS_PER_REQUEST).map(|last| last.name.clone());
         next
     }
 }
 
 /// Runs jobs with limited concurrency. The results are in completion order.
-pub async fn side_by_side<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
-    stream::iter(jobs).buffer_unordered(CHANGES_AT_ONCE).collect().await
+pub async fn run_concurrently<F: Future>(jobs: Vec<F>) -> Vec<F::Output> {
+    stream::iter(jobs).buffer_unordered(MAX_CONCURRENT_JOBS).collect().await
 }
 
 /// Returns the names of the topics that a cutover has to wait for.
@@ -102,7 +101,8 @@ fn unresolved<'a>(differences: &'a [Difference<'_>]) -> impl Iterator<Item = &'a
 
 fn report(differences: &[Difference<'_>], troubles: Vec<Trouble>) -> PartReport {
     let names = first_few(unresolved(differences));
-    let waits_for = (!names.is_empty()).then(|| format!("waiting for topics that differ from the source's: {names}"));
+    let waits_for =
+        (!names.is_empty()).then(|| format!("waiting for topics that differ from the source's: {names}"));
     PartReport { waits_for: waits_for.into_iter().collect(), troubles, ..PartReport::default() }
 }
 
@@ -124,17 +124,17 @@ impl Follower {
             differing: BTreeMap::new(),
             deletions: Deletions::default(),
             guard: DeletionGuard::default(),
-            made_anew: BTreeMap::new(),
+            recreated: BTreeMap::new(),
             refused: HashMap::new(),
             settings: Rotation::default(),
-            unfollowed: BTreeMap::new(),
-            rights: Rights::default(),
+            unmirrored_configs: BTreeMap::new(),
+            acls: AclSync::default(),
         }
     }
 
     /// Compares the topics without changing anything. Another broker applies the changes.
     pub async fn check(&self, plan: &MirrorPlan) -> Result<PartReport> {
-        let listing = ask::list_topics(&self.mirror.source().await?).await?;
+        let listing = requests::list_topics(&self.mirror.source().await?).await?;
         let view = self.mirror.node.view();
         Ok(compare(plan, &view.image, &listing).map_or_else(stopped_by, |found| report(&found, Vec::new())))
     }
@@ -145,13 +145,13 @@ impl Follower {
             return Ok(report);
         }
         let (node, source) = (self.mirror.node.clone(), self.mirror.source().await?);
-        let listing = ask::list_topics(&source).await?;
+        let listing = requests::list_topics(&source).await?;
         let image = node.view().image.clone();
         let differences = match compare(plan, &image, &listing) {
             Ok(differences) => differences,
             Err(trouble) => return Ok(stopped_by(trouble)),
         };
-        let pass = Pass { node: &node, plan, source: &source, listing: &listing };
+        let pass = ComparisonContext { node: &node, plan, source: &source, listing: &listing };
         let mut troubles = Vec::from_iter(skipped_after_cutover(&differences));
         let (mut unlisted, mut unclaimed) = (Vec::new(), Vec::new());
         for difference in &differences {
@@ -170,13 +170,13 @@ impl Follower {
         if self.delete(&pass, &unlisted, &mut troubles).await?.is_break() {
             return Ok(report(&differences, troubles));
         }
-        for some in differences.chunks(SETTINGS_AT_ONCE) {
+        for some in differences.chunks(TOPICS_PER_REQUEST) {
             troubles.extend(pass.add_missing(some).await?);
         }
         let candidates = self.claim(&pass, &unclaimed).await;
         troubles.extend(self.refused.values().map(|(_, trouble)| trouble.clone()));
-        troubles.extend(self.follow_settings(&pass, &image).await?);
-        troubles.extend(self.rights.follow(&node, plan, &source).await);
+        troubles.extend(self.follow_configs(&pass, &image).await?);
+        troubles.extend(self.acls.follow(&node, plan, &source).await);
         let overdue = self.note_differences(&differences);
         if troubles.iter().all(|trouble| !trouble.stops_cut) {
             troubles.extend(overdue);
@@ -196,31 +196,37 @@ impl Follower {
             "these topics have differed from the source's for a minute: {names}. Check the conditions of their \
              KafkaTopics, and that every source broker is reachable"
         );
-        Some(stopping("TopicNotFollowed", message))
+        Some(blocking_trouble("TopicNotFollowed", message))
     }
 
     /// Compares the logs of existing topics with the source's, and returns the topics that the controller should claim.
-    async fn claim(&mut self, pass: &Pass<'_>, unclaimed: &[(&Topic, &SourceTopic)]) -> BTreeSet<Uuid> {
+    async fn claim(
+        &mut self,
+        pass: &ComparisonContext<'_>,
+        unclaimed: &[(&Topic, &SourceTopic)],
+    ) -> BTreeSet<Uuid> {
         let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
         // While the plan lists a topic, its leaders compare it.
         for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
         {
             let known = self.refused.get(&here.id);
             refused.extend(known.map(|known| (here.id, known.clone())));
-            if known.is_none_or(|(since, _)| since.elapsed() >= CLAIM_AGAIN) {
+            if known.is_none_or(|(since, _)| since.elapsed() >= CLAIM_RETRY_DELAY) {
                 let peers = &*self.peers;
                 jobs.push(async move { (*here, pass.claim(peers, here, there).await) });
             }
         }
         let mut candidates = BTreeSet::new();
-        for (here, outcome) in side_by_side(jobs).await {
+        for (here, outcome) in run_concurrently(jobs).await {
             match outcome {
                 Ok(Ok(())) => {
                     refused.remove(&here.id);
                     candidates.extend((!here.follows(&pass.plan.name)).then_some(here.id));
                 }
                 Ok(Err(trouble)) => drop(refused.insert(here.id, (Instant::now(), trouble))),
-                Err(error) => debug!(topic = &*here.name, %error, "cannot compare logs with the source; retrying"),
+                Err(error) => {
+                    debug!(topic = &*here.name, %error, "cannot compare logs with the source; retrying")
+                }
             }
         }
         self.refused = refused;
@@ -230,16 +236,16 @@ impl Follower {
     /// Soft-deletes the topics that the source deleted. Breaks if the mirror has to stop instead.
     async fn delete(
         &mut self,
-        pass: &Pass<'_>,
+        pass: &ComparisonContext<'_>,
         unlisted: &[&Topic],
         troubles: &mut Vec<Trouble>,
     ) -> Result<ControlFlow<()>> {
         let mut fates = Vec::new();
-        for some in unlisted.chunks(SETTINGS_AT_ONCE) {
-            let request = ask::metadata_of(some.iter().map(|topic| &*topic.name), false);
+        for some in unlisted.chunks(TOPICS_PER_REQUEST) {
+            let request = requests::metadata_of(some.iter().map(|topic| &*topic.name), false);
             let answers = pass.source.ask_all(&request, i16::MAX).await?;
             let answers: Vec<_> = answers.into_iter().map(|(_, answer)| answer.ok()).collect();
-            fates.extend(some.iter().map(|topic| (*topic, fate_of(topic, &answers))));
+            fates.extend(some.iter().map(|topic| (*topic, source_topic_state(topic, &answers))));
         }
         let by_id: Vec<_> = fates.iter().map(|(topic, fate)| (topic.id, *fate)).collect();
         let due = self.deletions.decide(&by_id, pass.listing, self.begun.elapsed());
@@ -253,12 +259,12 @@ impl Follower {
         };
         for (topic, fate) in fates {
             let name = &*topic.name;
-            if fate == Fate::Hidden {
+            if fate == SourceTopicState::Hidden {
                 let message = format!(
                     "the mirror's principal is no longer authorized to describe topic {name} at the source: grant it Describe, or \
                      add \"!{name}\" to spec.topics and delete the KafkaTopic. Until then, the topic is kept and cutover is blocked"
                 );
-                troubles.push(stopping("TopicHidden", message));
+                troubles.push(blocking_trouble("TopicHidden", message));
             }
             if !due.contains(&topic.id) {
                 continue;
@@ -266,19 +272,19 @@ impl Follower {
             warn!(
                 mirror = pass.plan.name,
                 topic = name,
-                recreated = fate == Fate::MadeAnew,
+                recreated = fate == SourceTopicState::MadeAnew,
                 "soft-deleting a topic that was deleted at the source; `milena topics restore` undoes this"
             );
             if let Err(refusal) = pass.node.control.soft_delete_topic(topic.id).await {
                 troubles.push(not_followed(name, &refusal));
-            } else if fate == Fate::MadeAnew {
-                self.made_anew.insert(topic.name.clone(), Instant::now());
+            } else if fate == SourceTopicState::MadeAnew {
+                self.recreated.insert(topic.name.clone(), Instant::now());
             }
         }
-        self.made_anew.retain(|_, since| since.elapsed() < MADE_ANEW_TOLD_FOR);
-        if !self.made_anew.is_empty() {
-            let names = first_few(self.made_anew.keys());
-            troubles.push(told(
+        self.recreated.retain(|_, since| since.elapsed() < RECREATED_REPORT_TIME);
+        if !self.recreated.is_empty() {
+            let names = first_few(self.recreated.keys());
+            troubles.push(warning_trouble(
                 "TopicMadeAnew",
                 format!(
                     "these topics were re-created at the source: {names}. `milena topics deleted` lists the earlier copies"
@@ -288,19 +294,23 @@ impl Follower {
         Ok(ControlFlow::Continue(()))
     }
 
-    async fn follow_settings(&mut self, pass: &Pass<'_>, image: &ClusterImage) -> Result<Vec<Trouble>> {
+    async fn follow_configs(
+        &mut self,
+        pass: &ComparisonContext<'_>,
+        image: &ClusterImage,
+    ) -> Result<Vec<Trouble>> {
         let is_followed = |topic: &Topic| {
             belongs_to(pass.plan, topic)
                 && topic.follows(&pass.plan.name)
                 && !pass.plan.diverged.0.contains_key(&topic.id)
-                && is_taken_by(pass.plan, &topic.name)
+                && selects_topic(pass.plan, &topic.name)
                 && pass.listing.origin_of(topic).is_some()
         };
         let next = self.settings.next(pass.plan.phase, image, &is_followed);
         let mut jobs = Vec::new();
-        for some in next.chunks(SETTINGS_AT_ONCE) {
+        for some in next.chunks(TOPICS_PER_REQUEST) {
             let names: Vec<&str> = some.iter().map(|topic| &*topic.name).collect();
-            let mut described = ask::describe_settings(pass.source, &names, None).await?;
+            let mut described = requests::describe_configs(pass.source, &names, None).await?;
             for &topic in some {
                 let theirs = match described.remove(&*topic.name) {
                     // No later comparison would pick up the change.
@@ -310,33 +320,33 @@ impl Follower {
                     Some(theirs) => theirs,
                     None => continue,
                 };
-                let found = theirs.map(|theirs| settings_changes(pass.node, topic, &theirs));
+                let found = theirs.map(|theirs| config_changes(pass.node, topic, &theirs));
                 if let Some((changes, _)) = found.as_ref().ok().filter(|(changes, _)| !changes.is_empty()) {
                     let altered = pass.node.control.alter_topic(&topic.name, changes.clone());
                     jobs.push(async move {
                         altered.await.err().map(|refusal| not_followed(&topic.name, &refusal))
                     });
                 }
-                self.unfollowed.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
+                self.unmirrored_configs.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
             }
         }
-        let mut troubles: Vec<Trouble> = side_by_side(jobs).await.into_iter().flatten().collect();
-        self.unfollowed.retain(|name, found| {
-            let is_news =
+        let mut troubles: Vec<Trouble> = run_concurrently(jobs).await.into_iter().flatten().collect();
+        self.unmirrored_configs.retain(|name, found| {
+            let should_report =
                 found.as_ref().map_or_else(|error| !error.is_retriable(), |lacking| !lacking.is_empty());
-            is_news && image.topic(name).is_some_and(|topic| is_followed(topic))
+            should_report && image.topic(name).is_some_and(|topic| is_followed(topic))
         });
-        troubles.extend(self.unfollowed.iter().map(|(name, found)| match found {
+        troubles.extend(self.unmirrored_configs.iter().map(|(name, found)| match found {
             Ok(lacking) => {
                 let message = format!("these source configs of topic {name} are not mirrored: {}", first_few(lacking));
-                told("SettingsLeftOut", message)
+                warning_trouble("SettingsLeftOut", message)
             }
             Err(error) => {
                 let message = format!(
                     "cannot read the configs of topic {name} at the source, so a newly mirrored topic has unlimited \
                      retention: {error}"
                 );
-                told("SettingsHidden", message)
+                warning_trouble("SettingsHidden", message)
             }
         }));
         Ok(troubles)
@@ -344,7 +354,7 @@ impl Follower {
 }
 
 /// The inputs of one comparison.
-pub struct Pass<'a> {
+pub struct ComparisonContext<'a> {
     /// This broker.
     pub node: &'a Node,
     /// The mirror's plan.
@@ -355,12 +365,12 @@ pub struct Pass<'a> {
     pub listing: &'a Listing,
 }
 
-impl Pass<'_> {
+impl ComparisonContext<'_> {
     /// Creates the topics and partitions that exist only at the source.
     pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<Trouble>> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
-        let described = ask::describe_settings(self.source, &names, None).await?;
+        let described = requests::describe_configs(self.source, &names, None).await?;
         let (mut new, mut grown, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         for difference in differences {
             let name = difference.name();
@@ -385,7 +395,7 @@ impl Pass<'_> {
             let made = self.node.control.create_topics(new).await;
             outcomes.extend(names.into_iter().zip(made).map(|(name, made)| (name, made.err())));
         }
-        let grown = side_by_side(grown).await;
+        let grown = run_concurrently(grown).await;
         let troubles = outcomes.into_iter().chain(grown).filter_map(|(name, refusal)| {
             // This broker or another one has just created the topic.
             let refusal = refusal.filter(|refusal| refusal.code != ResponseError::TopicAlreadyExists)?;
@@ -398,12 +408,12 @@ impl Pass<'_> {
         &self,
         name: &str,
         there: &SourceTopic,
-        theirs: Option<&SourceSettings>,
+        theirs: Option<&SourceConfigs>,
     ) -> std::result::Result<NewTopic, Refusal> {
         let view = self.node.view();
         topics::check_copy(self.node, name, there.partitions())?;
         let replicas = replicas_here(&view.image, there);
-        let config = theirs.map_or_else(cautious, |theirs| {
+        let config = theirs.map_or_else(fallback_config, |theirs| {
             let usual = usize::try_from(self.node.config().default_replication_factor).unwrap_or(1);
             let (changes, _) = changes_for(self.node, &Config::new(), replicas.unwrap_or(usual), theirs);
             changes.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
@@ -431,36 +441,34 @@ impl Pass<'_> {
         there: &SourceTopic,
     ) -> Result<std::result::Result<(), Trouble>> {
         let (view, name) = (self.node.view(), &*here.name);
-        if ask::mirrors_us(self.source, name, &view.image.cluster_id).await? {
+        if requests::mirrors_this_cluster(self.source, name, &view.image.cluster_id).await? {
             let message = format!(
                 "the source syncs topic {name} with this cluster, so mirroring it would create a loop: set serving: Here and \
                  keepSourceInStep: false on the source's KafkaMirror, or delete that KafkaMirror"
             );
-            return Ok(Err(stopping("MirrorsInCircle", message)));
+            return Ok(Err(blocking_trouble("MirrorsInCircle", message)));
         }
         let mut logs = Vec::new();
         for index in 0..here.partition_count().min(there.partitions()) {
             let own = view.hosted.partition(here.id, index).map(|own| &**own);
-            let (ours, theirs) =
-                (Log::here(peers, here, index, own)?, Log::there(self.source, name, there, index)?);
+            let (ours, theirs) = (
+                Log::in_this_cluster(peers, here, index, own)?,
+                Log::at_source(self.source, name, there, index)?,
+            );
             logs.push(ours.compare_with(theirs).await?);
         }
         let checked = check_topic(here, there, &logs);
         if checked.is_err() || !here.follows(&self.plan.name) {
             return Ok(checked);
         }
-        info!(
-            mirror = self.plan.name,
-            topic = name,
-            "claimed an existing topic; it now follows the source"
-        );
+        info!(mirror = self.plan.name, topic = name, "claimed an existing topic; it now follows the source");
         let given = self.node.control.give_to_mirror(here.id, self.listing.mirrored(self.plan, there)).await;
         Ok(given.map_err(|refusal| not_followed(name, &refusal)))
     }
 }
 
 /// Returns the changes that give a local topic the source's configs, and the configs that cannot be mirrored.
-pub fn settings_changes(node: &Node, topic: &Topic, theirs: &SourceSettings) -> (ConfigChanges, Vec<String>) {
+pub fn config_changes(node: &Node, topic: &Topic, theirs: &SourceConfigs) -> (ConfigChanges, Vec<String>) {
     let replicas = topic.partitions.iter().flatten().map(|state| state.target().len()).min();
     changes_for(node, &topic.config, replicas.unwrap_or(1), theirs)
 }
@@ -469,7 +477,7 @@ fn changes_for(
     node: &Node,
     ours: &Config,
     replicas: usize,
-    theirs: &SourceSettings,
+    theirs: &SourceConfigs,
 ) -> (ConfigChanges, Vec<String>) {
     let config = node.config();
     let min_in_sync = match MinInSync::resolve(&config, &Config::new()) {
@@ -480,7 +488,7 @@ fn changes_for(
 }
 
 fn not_followed(name: &str, refusal: &Refusal) -> Trouble {
-    stopping("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
+    blocking_trouble("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
 }
 
 fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
@@ -489,12 +497,12 @@ fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
         "topic {name} has {ours} partitions here and {theirs} at the source: it was re-created at the source, or its \
          KafkaTopic was changed. Add partitions at the source, or delete the KafkaTopic to mirror the topic again"
     );
-    stopping("PartitionsDiffer", message)
+    blocking_trouble("PartitionsDiffer", message)
 }
 
 fn taken(here: &Topic) -> Trouble {
     let (name, other) = (&here.name, here.mirror.as_deref().unwrap_or_default());
-    stopping(
+    blocking_trouble(
         "TopicExists",
         format!("topic {name} belongs to KafkaMirror {other}: add \"!{name}\" to spec.topics"),
     )

@@ -16,16 +16,16 @@ use milena_control::cluster::Topic;
 use milena_mirror::{
     topics::{
         SourceTopic,
-        claims::{Comparison, Logs},
+        claims::{Comparison, LogEnds},
     },
-    way_back::{Likeness, compare_records},
+    write_back::{LogMatch, compare_records},
 };
 use milena_node::peers::Peers;
 use milena_records::Batches;
 use milena_replicas::Partition;
 use tokio::task::block_in_place;
 
-use super::ask::{check, only, topic_name};
+use super::requests::{check, only, topic_name};
 
 /// Number of offsets before the end offset that are compared.
 const COMPARED_OFFSETS: i64 = 16;
@@ -43,16 +43,16 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy)]
 pub enum Log<'a> {
     /// On a source broker.
-    There(&'a Cluster, Place<'a>),
+    Source(&'a Cluster, PartitionLeader<'a>),
     /// On another broker of this cluster.
-    Peer(&'a Peers, Place<'a>),
+    Peer(&'a Peers, PartitionLeader<'a>),
     /// On this broker.
-    Own(&'a Partition),
+    Local(&'a Partition),
 }
 
 /// A partition and its leader.
 #[derive(Clone, Copy)]
-pub struct Place<'a> {
+pub struct PartitionLeader<'a> {
     /// Name of the topic.
     pub topic: &'a str,
     /// Index of the partition.
@@ -67,14 +67,19 @@ fn leaderless(topic: &str, index: i32) -> Error {
 
 impl<'a> Log<'a> {
     /// Returns the log of a source partition.
-    pub fn there(source: &'a Cluster, topic: &'a str, listed: &SourceTopic, index: i32) -> Result<Log<'a>> {
+    pub fn at_source(
+        source: &'a Cluster,
+        topic: &'a str,
+        listed: &SourceTopic,
+        index: i32,
+    ) -> Result<Log<'a>> {
         let leader = usize::try_from(index).ok().and_then(|index| listed.leaders.get(index).copied());
         let leader = leader.filter(|leader| *leader >= 0).ok_or_else(|| leaderless(topic, index))?;
-        Ok(Log::There(source, Place { topic, index, leader }))
+        Ok(Log::Source(source, PartitionLeader { topic, index, leader }))
     }
 
     /// Returns the log of a local partition. `own` is this broker's replica, if it has one.
-    pub fn here(
+    pub fn in_this_cluster(
         peers: &'a Peers,
         topic: &'a Topic,
         index: i32,
@@ -82,22 +87,24 @@ impl<'a> Log<'a> {
     ) -> Result<Log<'a>> {
         let leader = topic.partition(index).and_then(|state| state.leader).filter(|id| *id != peers.node.id);
         match (own.filter(|own| own.is_leader()), leader) {
-            (Some(own), _) => Ok(Log::Own(own)),
-            (None, Some(leader)) => Ok(Log::Peer(peers, Place { topic: &topic.name, index, leader })),
+            (Some(own), _) => Ok(Log::Local(own)),
+            (None, Some(leader)) => {
+                Ok(Log::Peer(peers, PartitionLeader { topic: &topic.name, index, leader }))
+            }
             (None, None) => Err(leaderless(&topic.name, index)),
         }
     }
 
     async fn ask<R: Request>(self, request: &R, version: i16) -> Result<R::Response> {
         match self {
-            Log::There(source, place) => source.ask(place.leader, request, version).await,
+            Log::Source(source, place) => source.ask(place.leader, request, version).await,
             Log::Peer(peers, place) => {
                 peers.ask(place.leader, version, request, PEER_TIMEOUT).await.map_err(|error| Error::Lost {
                     address: format!("broker {}", place.leader),
                     reason: error.to_string(),
                 })
             }
-            Log::Own(own) => Err(leaderless(&own.topic, own.index)),
+            Log::Local(own) => Err(leaderless(&own.topic, own.index)),
         }
     }
 
@@ -113,9 +120,9 @@ impl<'a> Log<'a> {
 
     async fn offset(self, which: i64) -> Result<i64> {
         let place = match self {
-            Log::Own(own) if which == EARLIEST => return Ok(own.reader().log_start_offset()),
-            Log::Own(own) => return Ok(own.reader().log_end_offset()),
-            Log::There(_, place) | Log::Peer(_, place) => place,
+            Log::Local(own) if which == EARLIEST => return Ok(own.reader().log_start_offset()),
+            Log::Local(own) => return Ok(own.reader().log_end_offset()),
+            Log::Source(_, place) | Log::Peer(_, place) => place,
         };
         let partition =
             ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(which);
@@ -128,14 +135,14 @@ impl<'a> Log<'a> {
 
     async fn read_once(self, offsets: Range<i64>) -> Result<Bytes> {
         let place = match self {
-            Log::Own(own) => {
+            Log::Local(own) => {
                 let most = usize::try_from(READ_BYTES).unwrap_or_default();
                 let read = block_in_place(|| own.reader().read(offsets.start, most, i64::MAX, true));
                 let unreadable =
                     |reason| Error::Malformed { what: format!("the log of {}", own.name()), reason };
                 return read.map(|read| read.bytes).map_err(|error| unreadable(error.to_string()));
             }
-            Log::There(_, place) | Log::Peer(_, place) => place,
+            Log::Source(_, place) | Log::Peer(_, place) => place,
         };
         let partition = FetchPartition::default()
             .with_partition(place.index)
@@ -171,16 +178,19 @@ impl<'a> Log<'a> {
     pub async fn compare_with(self, theirs: Log<'_>) -> Result<Comparison> {
         let (our_end, their_end) = (self.end().await?, theirs.end().await?);
         if our_end == 0 {
-            let logs = Logs { our_end, their_end, likeness: Likeness::Unknown };
+            let logs = LogEnds { our_end, their_end, likeness: LogMatch::Unknown };
             return Ok(Comparison { logs, our_start: 0, their_start: 0 });
         }
-        let logs =
-            Logs { our_end, their_end, likeness: self.compare_before(theirs, our_end.min(their_end)).await? };
+        let logs = LogEnds {
+            our_end,
+            their_end,
+            likeness: self.compare_before(theirs, our_end.min(their_end)).await?,
+        };
         Ok(Comparison { logs, our_start: self.start().await?, their_start: theirs.start().await? })
     }
 
     /// Compares the last records before an offset that both logs have reached.
-    pub async fn compare_before(self, other: Log<'_>, end: i64) -> Result<Likeness> {
+    pub async fn compare_before(self, other: Log<'_>, end: i64) -> Result<LogMatch> {
         let offsets = (end - COMPARED_OFFSETS).max(0)..end;
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         self.read(offsets.clone(), &mut |batch| ours.extend_from_slice(batch)).await?;

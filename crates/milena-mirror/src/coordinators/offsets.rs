@@ -19,30 +19,34 @@ use milena_coordinators::groups::{
 const RENEWAL_MS: i64 = 12 * 3_600_000;
 
 /// A topic name and a partition index.
-pub type Place = (Arc<str>, i32);
+pub type TopicPartition = (Arc<str>, i32);
 /// A group's local committed offsets, read before the request to the source.
-pub type Known = BTreeMap<Place, CommittedOffset>;
+pub type LocalOffsets = BTreeMap<TopicPartition, CommittedOffset>;
 /// All committed offsets of a group, as the source returned them.
-pub type Theirs = BTreeMap<Place, FetchedOffset>;
+pub type SourceOffsets = BTreeMap<TopicPartition, FetchedOffset>;
 
 /// Tracks committed offsets across periodic comparisons with the source.
 #[derive(Debug, Default)]
 pub struct OffsetFollower {
     /// Local commits (group id and record offset) that the source rewound or deleted, in the previous
     /// comparison and in the current one.
-    doubted: [HashSet<(String, i64)>; 2],
+    rewound: [HashSet<(String, i64)>; 2],
 }
 
 impl OffsetFollower {
     /// Starts the next comparison of all groups.
     pub fn begin(&mut self) {
-        let [last, now] = &mut self.doubted;
+        let [last, now] = &mut self.rewound;
         *last = std::mem::take(now);
     }
 
     /// Returns the changes that make the local offsets equal to the source's. A cutover applies all of them.
-    pub fn differences(known: &Known, theirs: &Theirs, time_of_day_ms: i64) -> Vec<OffsetChange> {
-        let change = |place: &Place, value| {
+    pub fn differences(
+        known: &LocalOffsets,
+        theirs: &SourceOffsets,
+        time_of_day_ms: i64,
+    ) -> Vec<OffsetChange> {
+        let change = |place: &TopicPartition, value| {
             let replaces = known.get(place).map(|known| known.record_offset);
             OffsetChange { topic: place.0.clone(), partition: place.1, replaces, value }
         };
@@ -77,11 +81,11 @@ impl OffsetFollower {
     pub fn keep_safe(
         &mut self,
         group_id: &str,
-        known: &Known,
+        known: &LocalOffsets,
         changes: &mut Vec<OffsetChange>,
-        end: &dyn Fn(&Place) -> Option<i64>,
+        end: &dyn Fn(&TopicPartition) -> Option<i64>,
     ) {
-        let [last, now] = &mut self.doubted;
+        let [last, now] = &mut self.rewound;
         changes.retain_mut(|change| {
             let place = (change.topic.clone(), change.partition);
             let here = known.get(&place);
@@ -91,9 +95,9 @@ impl OffsetFollower {
                         return false;
                     };
                     let reached = there.offset.min(end).max(here.unwrap_or(0));
-                    let is_news = reached == there.offset || Some(reached) != here;
+                    let should_write = reached == there.offset || Some(reached) != here;
                     there.offset = reached;
-                    is_news
+                    should_write
                 }
                 _ => here.is_some_and(|here| {
                     let record = (group_id.to_owned(), here.record_offset);
@@ -108,10 +112,10 @@ impl OffsetFollower {
 
 /// Returns the locally committed offsets that differ from the source's, for failback. Offsets that were only
 /// copied are skipped, because they may be older than the source's.
-pub fn offsets_to_return<'a>(
-    known: &'a Known,
-    theirs: &'a Theirs,
-) -> impl Iterator<Item = (&'a Place, &'a OffsetValue)> {
+pub fn offsets_to_write_back<'a>(
+    known: &'a LocalOffsets,
+    theirs: &'a SourceOffsets,
+) -> impl Iterator<Item = (&'a TopicPartition, &'a OffsetValue)> {
     let own =
         known.iter().map(|(place, known)| (place, &known.value)).filter(|(_, own)| own.topic_id.is_some());
     own.filter(|(place, own)| {
@@ -120,8 +124,8 @@ pub fn offsets_to_return<'a>(
 }
 
 /// Returns whether an offset committed here is ahead of the source's, so that a failback without it would replay records.
-pub fn is_source_behind(known: &Known, theirs: &Theirs) -> bool {
-    offsets_to_return(known, theirs)
+pub fn is_source_behind(known: &LocalOffsets, theirs: &SourceOffsets) -> bool {
+    offsets_to_write_back(known, theirs)
         .any(|(place, own)| theirs.get(place).is_none_or(|there| there.offset < own.offset))
 }
 
@@ -133,11 +137,11 @@ mod tests {
 
     use super::*;
 
-    fn place() -> Place {
+    fn place() -> TopicPartition {
         ("a".into(), 0)
     }
 
-    fn source(offset: Option<i64>) -> Theirs {
+    fn source(offset: Option<i64>) -> SourceOffsets {
         let fetched = |offset| FetchedOffset {
             partition: 0,
             offset,
@@ -151,7 +155,7 @@ mod tests {
     /// One local offset and its follower.
     #[derive(Default)]
     struct Here {
-        known: Known,
+        known: LocalOffsets,
         records: i64,
         follower: OffsetFollower,
     }
@@ -161,7 +165,7 @@ mod tests {
             self.known.get(&place()).map(|known| known.value.offset)
         }
 
-        fn follow(&mut self, theirs: &Theirs, end: i64, now_ms: i64) {
+        fn follow(&mut self, theirs: &SourceOffsets, end: i64, now_ms: i64) {
             self.follower.begin();
             let mut changes = OffsetFollower::differences(&self.known, theirs, now_ms);
             self.follower.keep_safe("g", &self.known, &mut changes, &|_| Some(end));
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stale_answer_takes_nothing_back_and_a_reset_follows() {
+    fn offset_moves_back_only_after_two_comparisons() {
         for back in [Some(5), None] {
             let mut here = Here::default();
             for there in [Some(10), back, Some(10), back] {
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_the_source_cannot_tell_stays() {
+    fn unstable_source_offset_keeps_local_offset() {
         let mut here = Here::default();
         here.follow(&source(Some(10)), 100, 0);
         let mut unstable = source(Some(-1));
@@ -205,13 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_committed_here_goes_back() {
+    fn only_locally_committed_offsets_are_written_back() {
         let mut here = Here::default();
         here.follow(&source(Some(10)), 100, 0);
-        assert_eq!(offsets_to_return(&here.known, &source(Some(20))).count(), 0);
+        assert_eq!(offsets_to_write_back(&here.known, &source(Some(20))).count(), 0);
         here.known.values_mut().for_each(|known| known.value.topic_id = Some(Uuid::max()));
-        assert_eq!(offsets_to_return(&here.known, &source(Some(20))).count(), 1);
-        assert_eq!(offsets_to_return(&here.known, &source(Some(10))).count(), 0);
+        assert_eq!(offsets_to_write_back(&here.known, &source(Some(20))).count(), 1);
+        assert_eq!(offsets_to_write_back(&here.known, &source(Some(10))).count(), 0);
         let is_behind =
             [None, Some(9), Some(10), Some(20)].map(|there| is_source_behind(&here.known, &source(there)));
         assert_eq!(is_behind, [true, true, false, false]);
@@ -221,7 +225,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(32), ..ProptestConfig::default() })]
 
         #[test]
-        fn offsets_stay_within_the_log_and_come_to_rest(
+        fn offsets_stay_within_the_log_and_converge(
             steps in prop::collection::vec((prop::option::weighted(0.9, 0..100_i64), 0..10_i64), 1..30),
         ) {
             let (mut here, mut end) = (Here::default(), 0);

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Place;
+use super::TopicPartition;
 
 /// Start offsets of a share group, by partition.
-pub type StartOffsets = BTreeMap<Place, i64>;
+pub type StartOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Tracks one share group across comparisons with the source.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl ShareFollower {
         &mut self,
         (local, source): (&StartOffsets, &StartOffsets),
         has_members: bool,
-        log_end: &dyn Fn(&Place) -> i64,
+        log_end: &dyn Fn(&TopicPartition) -> i64,
     ) -> ShareComparison {
         let mut found = ShareComparison::default();
         self.verified.retain(|place, _| local.contains_key(place));

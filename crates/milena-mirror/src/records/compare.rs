@@ -12,7 +12,7 @@ use super::Fault;
 pub(super) const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// A partition's local log.
-pub trait OwnLog {
+pub trait LocalLog {
     /// Returns the log start offset.
     fn start(&self) -> i64;
 
@@ -29,7 +29,7 @@ pub trait OwnLog {
 
 /// The result of a comparison. When results are combined, the greatest one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Likeness {
+pub(super) enum LogMatch {
     /// No offset has a record in both logs.
     Unknown,
     /// Some offsets have a record in both logs, and all of those records are equal.
@@ -39,8 +39,8 @@ pub(super) enum Likeness {
 }
 
 /// Compares a batch from the source with the local records at the same offsets.
-pub(super) fn compare(theirs: &Batch<'_>, log: &dyn OwnLog) -> Result<Likeness, Fault> {
-    let mut found = Likeness::Unknown;
+pub(super) fn compare(theirs: &Batch<'_>, log: &dyn LocalLog) -> Result<LogMatch, Fault> {
+    let mut found = LogMatch::Unknown;
     let mut offset = theirs.header.base_offset.max(log.start());
     while offset < theirs.header.next_offset().min(log.end()) {
         let bytes = log.batch_at(offset)?;
@@ -59,7 +59,7 @@ pub(super) fn compare(theirs: &Batch<'_>, log: &dyn OwnLog) -> Result<Likeness, 
 ///
 /// # Errors
 /// Fails if the log cannot be read.
-pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn OwnLog) -> Result<bool, Fault> {
+pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn LocalLog) -> Result<bool, Fault> {
     if base_offset < log.start() {
         return Ok(true);
     }
@@ -73,20 +73,20 @@ pub fn is_stored(sent: &Batch<'_>, base_offset: i64, log: &dyn OwnLog) -> Result
     {
         return Ok(true);
     }
-    Ok(!ours.is_control() && !matches!(compare(&placed, log)?, Likeness::Differs(_)))
+    Ok(!ours.is_control() && !matches!(compare(&placed, log)?, LogMatch::Differs(_)))
 }
 
-fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> Likeness {
+fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> LogMatch {
     let (a, b) = (&ours.header, &theirs.header);
     if a.record_count == 0 || b.record_count == 0 {
-        return Likeness::Unknown;
+        return LogMatch::Unknown;
     }
     if (a.base_offset, a.crc, a.magic) == (b.base_offset, b.crc, b.magic) {
-        return Likeness::Same;
+        return LogMatch::Same;
     }
     // Write-back may replace an aborted record or a marker with a marker of its own producer.
     if b.is_control() && a.is_transactional() && (!a.is_control() || a.producer_id != b.producer_id) {
-        return Likeness::Unknown;
+        return LogMatch::Unknown;
     }
     let has_own_times = [a, b].iter().all(|header| {
         header.timestamp_type() == TimestampType::CreateTime
@@ -97,12 +97,12 @@ fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> Likeness {
     let each = ours.iter().map(|(offset, digest)| {
         let there = theirs.binary_search_by_key(offset, |(offset, _)| *offset).ok();
         match there.and_then(|at| theirs.get(at)) {
-            None => Likeness::Unknown,
-            Some((_, same)) if same == digest => Likeness::Same,
-            Some(_) => Likeness::Differs(*offset),
+            None => LogMatch::Unknown,
+            Some((_, same)) if same == digest => LogMatch::Same,
+            Some(_) => LogMatch::Differs(*offset),
         }
     });
-    each.max().unwrap_or(Likeness::Unknown)
+    each.max().unwrap_or(LogMatch::Unknown)
 }
 
 /// Returns the offset and digest of each readable record.

@@ -10,8 +10,8 @@ use std::ops::Range;
 use milena_records::{Batch, Batches, RecordsError};
 
 use super::{
-    Fault, OwnLog,
-    compare::{Likeness, compare},
+    Fault, LocalLog,
+    compare::{LogMatch, compare},
 };
 
 /// Factor by which a check extends its range backward if compaction left nothing to compare.
@@ -19,7 +19,7 @@ const STEP_BACK: i64 = 16;
 
 /// One partition of a fetch response from the source.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer<'a> {
+pub struct FetchedPartition<'a> {
     /// The source's log start offset, or -1 if it does not report one.
     pub start: i64,
     /// The source's high watermark.
@@ -34,7 +34,7 @@ pub enum Step {
     /// Leave the log unchanged.
     Nothing,
     /// Append these batches.
-    Store(Taken),
+    Store(NewBatches),
     /// Empty the log and start it at this offset, because the source has deleted all earlier records.
     SkipTo(i64),
     /// Leave the log unchanged and stop fetching.
@@ -43,7 +43,7 @@ pub enum Step {
 
 /// The batches of a fetch response that continue the local log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct NewBatches {
     /// Their byte range in the response.
     pub bytes: Range<usize>,
     /// The log end offset before the append.
@@ -62,10 +62,10 @@ pub struct Cursor {
     /// The source's leader epoch in the last batch received.
     source_epoch: Option<i32>,
     /// Whether the source's log may have been replaced unnoticed since the last response.
-    is_doubted: bool,
-    /// Whether anything was stored since the last check. Until then `is_doubted` starts no new check, because
+    needs_check: bool,
+    /// Whether anything was stored since the last check. Until then `needs_check` starts no new check, because
     /// a slow connection would never make progress.
-    has_moved: bool,
+    has_stored: bool,
     /// The record loss that an earlier check found. Only matching records clear it.
     loss: Option<Fault>,
     /// Whether a topic id shows that the source's topic is still the same.
@@ -80,16 +80,16 @@ struct Check {
 
 impl Cursor {
     /// Creates a cursor that starts with a check. `before` is the fault that last stopped the partition.
-    pub fn new(log: &dyn OwnLog, before: Option<&Fault>) -> Cursor {
+    pub fn new(log: &dyn LocalLog, before: Option<&Fault>) -> Cursor {
         let loss = before.filter(|fault| fault.is_loss()).cloned();
-        let (is_doubted, has_moved) = (false, false);
+        let (needs_check, has_stored) = (false, false);
         let mut cursor = Cursor {
             next: 0,
             check: None,
             source_start: 0,
             source_epoch: None,
-            is_doubted,
-            has_moved,
+            needs_check,
+            has_stored,
             loss,
             has_topic_id: true,
         };
@@ -115,23 +115,23 @@ impl Cursor {
 
     /// Requests another check. Call this after a pause long enough for a topic without an id to be deleted,
     /// re-created and refilled.
-    pub fn doubt(&mut self) {
-        self.is_doubted = true;
+    pub fn request_check(&mut self) {
+        self.needs_check = true;
     }
 
     /// Handles the response to a fetch at [`Cursor::next_offset`]. The caller must have applied the previous
     /// step.
-    pub fn on_answer(&mut self, answer: &Answer<'_>, log: &dyn OwnLog) -> Step {
+    pub fn on_response(&mut self, answer: &FetchedPartition<'_>, log: &dyn LocalLog) -> Step {
         self.source_start = self.source_start.max(answer.start);
         let step = match self.check {
-            Some(check) => self.go_on_checking(check, answer, log),
-            None => self.go_on_following(answer, log),
+            Some(check) => self.continue_check(check, answer, log),
+            None => self.continue_following(answer, log),
         };
         step.unwrap_or_else(Step::Stop)
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE`. `start..end` is the source's offset range, read just after the error.
-    pub fn on_out_of_range(&mut self, start: i64, end: i64, log: &dyn OwnLog) -> Step {
+    pub fn on_out_of_range(&mut self, start: i64, end: i64, log: &dyn LocalLog) -> Step {
         self.source_start = start;
         if start <= self.next {
             return Step::Stop(Fault::Shorter { there: end, here: log.end() });
@@ -146,7 +146,7 @@ impl Cursor {
         }
         // After an interruption, a source that was wiped and refilled looks like one whose retention overtook
         // the mirror.
-        let had_break = self.check.is_some() || self.is_doubted;
+        let had_break = self.check.is_some() || self.needs_check;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
         }
@@ -154,11 +154,11 @@ impl Cursor {
         Step::SkipTo(start)
     }
 
-    fn lowest_common(&self, log: &dyn OwnLog) -> i64 {
+    fn lowest_common(&self, log: &dyn LocalLog) -> i64 {
         log.start().max(self.source_start).min(log.end())
     }
 
-    fn check_last_batch(&mut self, log: &dyn OwnLog) {
+    fn check_last_batch(&mut self, log: &dyn LocalLog) {
         self.check_from(log.end().saturating_sub(1).max(self.lowest_common(log)));
     }
 
@@ -166,11 +166,11 @@ impl Cursor {
         (self.next, self.check) = (from, Some(Check { from, found_same: false }));
     }
 
-    fn go_on_checking(
+    fn continue_check(
         &mut self,
         mut check: Check,
-        answer: &Answer<'_>,
-        log: &dyn OwnLog,
+        answer: &FetchedPartition<'_>,
+        log: &dyn LocalLog,
     ) -> Result<Step, Fault> {
         let (end, mut compared) = (log.end(), 0);
         for batch in whole_batches(answer.records) {
@@ -183,12 +183,12 @@ impl Cursor {
             }
             batch.verify_crc().map_err(|error| unreadable(header.base_offset, &error))?;
             match compare(&batch, log)? {
-                Likeness::Differs(offset) => return Err(Fault::Differs { offset }),
+                LogMatch::Differs(offset) => return Err(Fault::Differs { offset }),
                 _ if header.next_offset() > end => {
                     return Err(Fault::Differs { offset: end.saturating_sub(1) });
                 }
-                Likeness::Same => check.found_same = true,
-                Likeness::Unknown => {}
+                LogMatch::Same => check.found_same = true,
+                LogMatch::Unknown => {}
             }
             self.source_epoch.get_or_insert(header.partition_leader_epoch);
             self.next = self.next.max(header.next_offset());
@@ -210,18 +210,22 @@ impl Cursor {
             }
         }
         (self.next, self.check, self.loss) = (end, None, None);
-        (self.is_doubted, self.has_moved) = (false, false);
+        (self.needs_check, self.has_stored) = (false, false);
         self.take(answer.records, compared)
     }
 
-    fn go_on_following(&mut self, answer: &Answer<'_>, log: &dyn OwnLog) -> Result<Step, Fault> {
+    fn continue_following(
+        &mut self,
+        answer: &FetchedPartition<'_>,
+        log: &dyn LocalLog,
+    ) -> Result<Step, Fault> {
         let mut has_break = answer.end < self.next || log.end() != self.next;
         if let Some(Ok(Batch { header, .. })) = whole_batches(answer.records).next() {
             // Old sources do not fence fetches by leader epoch, so only their batches reveal a leader change.
             let before = self.source_epoch.replace(header.partition_leader_epoch);
             has_break |= before.is_some_and(|epoch| epoch != header.partition_leader_epoch)
                 || (header.base_offset < self.next && log.start() < log.end())
-                || (self.is_doubted && self.has_moved);
+                || (self.needs_check && self.has_stored);
         }
         if has_break {
             self.check_last_batch(log);
@@ -232,7 +236,7 @@ impl Cursor {
 
     /// Selects the complete batches from byte `position` onward. Reads only their headers.
     fn take(&mut self, records: &[u8], position: usize) -> Result<Step, Fault> {
-        let mut taken = Taken { bytes: position..position, from: self.next, timestamp: -1 };
+        let mut taken = NewBatches { bytes: position..position, from: self.next, timestamp: -1 };
         for batch in whole_batches(records.get(position..).unwrap_or_default()) {
             let Batch { header, bytes } = match batch {
                 Ok(batch) => batch,
@@ -253,7 +257,7 @@ impl Cursor {
         if taken.bytes.is_empty() {
             return Ok(Step::Nothing);
         }
-        (self.is_doubted, self.has_moved) = (false, true);
+        (self.needs_check, self.has_stored) = (false, true);
         Ok(Step::Store(taken))
     }
 }

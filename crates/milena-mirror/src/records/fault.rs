@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_crds::mirror::Trouble;
 
 /// Maximum number of additional partitions that a message names.
-const NAMED: usize = 5;
+const MAX_NAMED: usize = 5;
 /// The remedy for logs that have diverged permanently.
 const DIVERGED_ADVICE: &str = "Mirroring and proxied writes have stopped, and the local records are kept. To mirror the topic \
     again, delete its KafkaTopic (not through a Kafka client). To continue with the local records, run `milena mirror cutover \
@@ -94,12 +94,12 @@ impl Fault {
 
     /// Returns whether the fault is normal while a source broker restarts, and so is reported only if it
     /// persists.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, Fault::Unreachable(_) | Fault::Missing)
     }
 
     /// Returns the reason and the message of the condition.
-    pub fn words(&self) -> (&'static str, String) {
+    pub fn reason_and_message(&self) -> (&'static str, String) {
         match self {
             Fault::Unreachable(reason) => {
                 ("SourceUnreachable", format!("{reason}. Check the source cluster and spec.source"))
@@ -189,10 +189,10 @@ impl Fault {
 
 /// The faults of many partitions, aggregated into one [`Trouble`] per reason.
 #[derive(Debug, Default)]
-pub struct Faults(BTreeMap<&'static str, Gathered>);
+pub struct Faults(BTreeMap<&'static str, FaultGroup>);
 
 #[derive(Debug)]
-struct Gathered {
+struct FaultGroup {
     message: String,
     stops_cut: bool,
     others: Vec<String>,
@@ -202,21 +202,21 @@ struct Gathered {
 impl Faults {
     /// Records a partition's fault.
     pub fn add(&mut self, topic: &str, index: i32, fault: &Fault) {
-        let (reason, text) = fault.words();
+        let (reason, text) = fault.reason_and_message();
         if let Some(gathered) = self.0.get_mut(reason) {
             gathered.count += 1;
-            gathered.others.extend((gathered.count <= NAMED).then(|| format!("{topic}-{index}")));
+            gathered.others.extend((gathered.count <= MAX_NAMED).then(|| format!("{topic}-{index}")));
             return;
         }
         let stops_cut = !matches!(fault, Fault::Missed { .. } | Fault::WrittenAfterCut { .. });
         let message = format!("{topic}-{index}: {text}");
-        self.0.insert(reason, Gathered { message, stops_cut, others: Vec::new(), count: 0 });
+        self.0.insert(reason, FaultGroup { message, stops_cut, others: Vec::new(), count: 0 });
     }
 
     /// Returns one trouble per reason, for the mirror's status.
     pub fn troubles(&self) -> Vec<Trouble> {
-        let trouble = |(reason, gathered): (&&str, &Gathered)| {
-            let Gathered { message, others, .. } = gathered;
+        let trouble = |(reason, gathered): (&&str, &FaultGroup)| {
+            let FaultGroup { message, others, .. } = gathered;
             let message = match (others.join(", "), gathered.count - others.len()) {
                 (named, _) if named.is_empty() => message.clone(),
                 (named, 0) => format!("{message}. Also affected: {named}"),

@@ -10,7 +10,7 @@ pub struct LagClock {
     source_end: Option<i64>,
     /// The last time at which the source had no record that the local log lacks now. While `is_estimate` is
     /// set, it is derived from the timestamp of the newest record.
-    had_all_at: i64,
+    caught_up_at: i64,
     is_estimate: bool,
     /// A source end offset that the local log has yet to reach, and the time at which it was reported.
     goal: (i64, i64),
@@ -21,13 +21,13 @@ impl LagClock {
     /// Creates a clock for a log that ends at `position`.
     pub fn new(position: i64, now: i64) -> LagClock {
         let goal = (i64::MAX, now);
-        LagClock { position, source_end: None, had_all_at: now, is_estimate: true, goal, moved_at: now }
+        LagClock { position, source_end: None, caught_up_at: now, is_estimate: true, goal, moved_at: now }
     }
 
     /// Records a fetch response. `position` is the local log end offset, and `source_end` is the source's.
     /// `heard_before` is the time of the last response that left this partition unchanged. `record_age` is
     /// the age of the newest record received.
-    pub fn on_answer(
+    pub fn on_response(
         &mut self,
         position: i64,
         source_end: i64,
@@ -39,39 +39,39 @@ impl LagClock {
             self.moved_at = now;
         }
         if position >= source_end {
-            self.had_all(now, source_end, now);
+            self.set_caught_up(now, source_end, now);
         } else if self.source_end.is_some() && self.records() == 0 {
-            self.had_all(heard_before.max(self.had_all_at), source_end, now);
+            self.set_caught_up(heard_before.max(self.caught_up_at), source_end, now);
         } else if position >= self.goal.0 {
-            self.had_all(self.goal.1, source_end, now);
+            self.set_caught_up(self.goal.1, source_end, now);
         } else if self.is_estimate {
             if self.source_end.is_none() {
                 self.goal = (source_end, now);
             }
             if let Some(age) = record_age {
-                self.had_all_at = now.saturating_sub(age).min(self.goal.1);
+                self.caught_up_at = now.saturating_sub(age).min(self.goal.1);
             }
         }
         (self.position, self.source_end) = (position, Some(source_end));
     }
 
-    fn had_all(&mut self, at: i64, source_end: i64, now: i64) {
-        (self.had_all_at, self.is_estimate, self.goal) = (at, false, (source_end, now));
+    fn set_caught_up(&mut self, at: i64, source_end: i64, now: i64) {
+        (self.caught_up_at, self.is_estimate, self.goal) = (at, false, (source_end, now));
     }
 
     /// Records that fetching was interrupted. `heard` is the time of the source's last response.
     pub fn on_break(&mut self, heard: i64) {
-        self.had_all_at = self.had_all_at(Some(heard));
+        self.caught_up_at = self.caught_up_at(Some(heard));
     }
 
-    fn had_all_at(&self, heard: Option<i64>) -> i64 {
+    fn caught_up_at(&self, heard: Option<i64>) -> i64 {
         let has_all = self.source_end.is_some() && self.records() == 0;
-        heard.filter(|_| has_all).map_or(self.had_all_at, |heard| heard.max(self.had_all_at))
+        heard.filter(|_| has_all).map_or(self.caught_up_at, |heard| heard.max(self.caught_up_at))
     }
 
     /// Returns when the log last had all of the source's records, or `None` if that is only an estimate.
     pub fn complete_at(&self, heard: Option<i64>) -> Option<i64> {
-        (!self.is_estimate).then(|| self.had_all_at(heard))
+        (!self.is_estimate).then(|| self.caught_up_at(heard))
     }
 
     /// Returns the source's high watermark, if it is known.
@@ -86,7 +86,7 @@ impl LagClock {
     /// Returns the lag. `heard` is the time of the source's last response, if the partition is following. The
     /// caller must supply it because fetch responses omit idle partitions.
     pub fn lag(&self, heard: Option<i64>, now: i64) -> Lag {
-        Lag { records: self.records(), seconds: now.saturating_sub(self.had_all_at(heard)).max(0) / 1000 }
+        Lag { records: self.records(), seconds: now.saturating_sub(self.caught_up_at(heard)).max(0) / 1000 }
     }
 
     /// Returns whether the lag is measured, not estimated, and is less than `seconds`.
@@ -110,26 +110,26 @@ mod tests {
     }
 
     #[test]
-    fn a_first_copy_is_as_far_behind_as_its_newest_record_is_old() {
+    fn initial_lag_is_the_age_of_the_newest_record() {
         let mut clock = LagClock::new(0, 0);
-        clock.on_answer(10, 100, Some(3_600_000), 0, 1_000);
+        clock.on_response(10, 100, Some(3_600_000), 0, 1_000);
         assert_eq!(lag(&clock, Some(1_000), 1_000), (90, 3_600));
         assert!(!clock.is_within(i64::MAX, 1_000, 1_000));
         // Regardless of timestamps, the log now has every record that the source had at the first response.
-        clock.on_answer(100, 120, Some(3_600_000), 4_000, 5_000);
+        clock.on_response(100, 120, Some(3_600_000), 4_000, 5_000);
         assert_eq!(lag(&clock, Some(5_000), 5_000), (20, 4));
         assert!(clock.is_within(10, 5_000, 5_000));
     }
 
     #[test]
-    fn an_idle_partition_is_behind_once_the_source_is_not_heard() {
+    fn idle_partition_lags_when_the_source_stops_responding() {
         let mut clock = LagClock::new(5, 0);
-        clock.on_answer(5, 5, None, 0, 0);
+        clock.on_response(5, 5, None, 0, 0);
         assert_eq!(lag(&clock, Some(60_000), 60_400), (0, 0));
-        clock.on_answer(6, 9, None, 60_000, 60_500);
+        clock.on_response(6, 9, None, 60_000, 60_500);
         assert_eq!(lag(&clock, Some(62_000), 62_000), (3, 2));
         assert_eq!(clock.stuck_since(), Some(60_500));
-        clock.on_answer(9, 9, None, 62_000, 62_500);
+        clock.on_response(9, 9, None, 62_000, 62_500);
         clock.on_break(70_000);
         assert_eq!(lag(&clock, None, 100_000), (0, 30));
     }

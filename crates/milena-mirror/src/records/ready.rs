@@ -3,8 +3,8 @@
 use milena_records::{BatchHeader, Batches};
 
 use super::{
-    OwnLog,
-    compare::{Likeness, compare},
+    LocalLog,
+    compare::{LogMatch, compare},
 };
 
 /// Time in milliseconds after a direct write to the source during which a partition is not ready. If that
@@ -23,7 +23,7 @@ impl Fingerprint {
     }
 
     /// Returns the end offset of the last data batch in `records` that this broker did not proxy.
-    pub fn end_of_others(records: &[u8], passed_on: &[Fingerprint]) -> Option<i64> {
+    pub fn end_of_direct_writes(records: &[u8], passed_on: &[Fingerprint]) -> Option<i64> {
         let headers = Batches::new(records).map_while(Result::ok).map(|batch| batch.header);
         let others =
             headers.filter(|batch| !batch.is_control() && !passed_on.contains(&Fingerprint::of(batch)));
@@ -33,7 +33,7 @@ impl Fingerprint {
 
 /// The progress of the search for writes to a source partition after cutover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sighting {
+pub enum SourceWriteCheck {
     /// Nothing is known yet, because this broker started after the cutover. The batch at this offset is
     /// compared next.
     Unknown(i64),
@@ -43,44 +43,44 @@ pub enum Sighting {
     Written(i64),
 }
 
-impl Sighting {
+impl SourceWriteCheck {
     /// Returns the initial state for a source that ends at `source_end`. `cut_at` is the log end offset at
     /// cutover, if it is known.
-    pub fn first(cut_at: Option<i64>, source_end: i64) -> Sighting {
+    pub fn first(cut_at: Option<i64>, source_end: i64) -> SourceWriteCheck {
         match cut_at {
-            Some(end) => Sighting::SameBelow(end),
-            None if source_end == 0 => Sighting::SameBelow(0),
-            None => Sighting::Unknown(source_end.saturating_sub(1)),
+            Some(end) => SourceWriteCheck::SameBelow(end),
+            None if source_end == 0 => SourceWriteCheck::SameBelow(0),
+            None => SourceWriteCheck::Unknown(source_end.saturating_sub(1)),
         }
     }
 
     /// Returns the offset to fetch next, or `None` if there is nothing to check.
     pub fn to_fetch(self, source_end: i64) -> Option<i64> {
         match self {
-            Sighting::Unknown(offset) | Sighting::SameBelow(offset) => {
+            SourceWriteCheck::Unknown(offset) | SourceWriteCheck::SameBelow(offset) => {
                 (offset < source_end).then_some(offset)
             }
-            Sighting::Written(_) => None,
+            SourceWriteCheck::Written(_) => None,
         }
     }
 
     /// Checks fetched batches. Late markers are not writes, because they lose no data. Neither are records
     /// that the local log has too, as when the source mirrors this cluster.
-    pub fn on_records(&mut self, records: &[u8], log: &dyn OwnLog) {
+    pub fn on_records(&mut self, records: &[u8], log: &dyn LocalLog) {
         for batch in Batches::new(records).map_while(Result::ok) {
             let header = &batch.header;
             let is_foreign = match (*self, compare(&batch, log)) {
-                (Sighting::Written(_), _) | (_, Err(_)) => return,
-                (Sighting::SameBelow(offset), _) if header.next_offset() <= offset => continue,
+                (SourceWriteCheck::Written(_), _) | (_, Err(_)) => return,
+                (SourceWriteCheck::SameBelow(offset), _) if header.next_offset() <= offset => continue,
                 _ if header.is_control() => false,
-                (_, Ok(Likeness::Same)) => false,
-                (Sighting::Unknown(_), Ok(Likeness::Unknown)) => header.base_offset >= log.end(),
+                (_, Ok(LogMatch::Same)) => false,
+                (SourceWriteCheck::Unknown(_), Ok(LogMatch::Unknown)) => header.base_offset >= log.end(),
                 _ => true,
             };
             *self = if is_foreign {
-                Sighting::Written(header.base_offset)
+                SourceWriteCheck::Written(header.base_offset)
             } else {
-                Sighting::SameBelow(header.next_offset())
+                SourceWriteCheck::SameBelow(header.next_offset())
             };
         }
     }
@@ -88,7 +88,7 @@ impl Sighting {
 
 /// The end offsets of a mirrored partition while writes are held for a cutover.
 #[derive(Clone, Copy, Debug)]
-pub struct Ends {
+pub struct EndOffsets {
     /// The source's end offset, requested after it responded to the last proxied request.
     pub asked: i64,
     /// The source's end offset in the last fetch response.
@@ -114,7 +114,7 @@ pub enum Readiness {
     Written,
 }
 
-impl Ends {
+impl EndOffsets {
     /// Returns whether the partition is ready for cutover.
     pub fn readiness(&self) -> Readiness {
         match self.of_others {
@@ -131,18 +131,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cut_waits_for_all_that_the_source_has() {
-        let ready = Ends { asked: 10, fetched: 10, log: 10, stable: 10, of_others: Some((10, QUIET_MS)) };
+    fn cutover_waits_for_all_source_records() {
+        let ready =
+            EndOffsets { asked: 10, fetched: 10, log: 10, stable: 10, of_others: Some((10, QUIET_MS)) };
         for (ends, readiness) in [
             (ready, Readiness::Ready),
-            (Ends { asked: 11, ..ready }, Readiness::Waits),
-            (Ends { fetched: 11, ..ready }, Readiness::Waits),
-            (Ends { stable: 9, ..ready }, Readiness::Waits),
-            (Ends { of_others: Some((10, 0)), ..ready }, Readiness::Waits),
+            (EndOffsets { asked: 11, ..ready }, Readiness::Waits),
+            (EndOffsets { fetched: 11, ..ready }, Readiness::Waits),
+            (EndOffsets { stable: 9, ..ready }, Readiness::Waits),
+            (EndOffsets { of_others: Some((10, 0)), ..ready }, Readiness::Waits),
             // A marker arrived late.
-            (Ends { fetched: 11, log: 11, stable: 11, ..ready }, Readiness::Ready),
+            (EndOffsets { fetched: 11, log: 11, stable: 11, ..ready }, Readiness::Ready),
             (
-                Ends { fetched: 11, log: 11, stable: 11, of_others: Some((11, 0)), ..ready },
+                EndOffsets { fetched: 11, log: 11, stable: 11, of_others: Some((11, 0)), ..ready },
                 Readiness::Written,
             ),
         ] {

@@ -8,7 +8,7 @@ use super::compare::MAX_DECOMPRESSED;
 /// A marker's value: version 0, coordinator epoch 0.
 const MARKER_VALUE: [u8; 6] = [0; 6];
 /// Approximate size in bytes of the batches into which uncompressed legacy messages are combined.
-const GATHERED_BYTES: usize = 16 << 10;
+const LEGACY_BATCH_BYTES: usize = 16 << 10;
 
 /// Replaces the contents of `out` with the source's batches, stamped with this cluster's leader epoch.
 ///
@@ -61,9 +61,9 @@ impl Writer<'_> {
             matches!(record.key, Some([_, _, 0, 0 | 1, ..])) && record.value != Some(&MARKER_VALUE[..])
         });
         let Some(marker) = marker else { return self.put(batch.bytes) };
-        let mut anew = BatchBuilder::rest_of(&batch.header)?;
-        anew.append_at(marker.offset, marker.timestamp, marker.key, Some(&MARKER_VALUE), &[])?;
-        self.put(&anew.build()?)
+        let mut rebuilt = BatchBuilder::rest_of(&batch.header)?;
+        rebuilt.append_at(marker.offset, marker.timestamp, marker.key, Some(&MARKER_VALUE), &[])?;
+        self.put(&rebuilt.build()?)
     }
 
     fn message(&mut self, message: &Batch<'_>) -> Result<(), RecordsError> {
@@ -74,7 +74,7 @@ impl Writer<'_> {
             return self.put(&message.recompressed(header.compression()?, MAX_DECOMPRESSED)?);
         }
         let is_full = |(gathered, first): &(BatchBuilder, i64)| {
-            gathered.uncompressed_len() + message.bytes.len() > GATHERED_BYTES
+            gathered.uncompressed_len() + message.bytes.len() > LEGACY_BATCH_BYTES
                 || i32::try_from(header.base_offset.saturating_sub(*first)).is_err()
         };
         if self.gathered.as_ref().is_some_and(is_full) {

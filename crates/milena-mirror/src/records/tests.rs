@@ -19,7 +19,7 @@ fn parse(bytes: &[u8]) -> Batch<'_> {
     Batch::parse(bytes).unwrap()
 }
 
-impl OwnLog for Log {
+impl LocalLog for Log {
     fn start(&self) -> i64 {
         self.start
     }
@@ -74,7 +74,10 @@ impl Log {
             let mut found = source.read_from(cursor.next_offset());
             found.by_ref().take(batches).for_each(|batch| records.extend_from_slice(batch));
             records.extend(found.next().iter().flat_map(|batch| &batch[..20]));
-            cursor.on_answer(&Answer { start: source.start, end: source.end, records: &records }, self)
+            cursor.on_response(
+                &FetchedPartition { start: source.start, end: source.end, records: &records },
+                self,
+            )
         } else {
             cursor.on_out_of_range(source.start, source.end, self)
         };
@@ -108,9 +111,9 @@ impl Log {
     }
 }
 
-struct Dice(u64);
+struct Random(u64);
 
-impl Dice {
+impl Random {
     fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.0 >> 33).unwrap() % limit.max(1)
@@ -120,35 +123,35 @@ impl Dice {
 /// Runs one simulation. Like Kafka 1.1, the source does not fence fetches, so only its batches reveal an
 /// election.
 fn simulate(seed: u64) -> bool {
-    let (mut dice, mut source, mut here) = (Dice(seed), Log::default(), Log::default());
+    let (mut random, mut source, mut here) = (Random(seed), Log::default(), Log::default());
     let (mut epoch, mut value, mut has_lost, mut stopped) = (0, 0, false, None);
     let mut cursor = Cursor::new(&here, None);
     for _ in 0..120 {
-        match dice.below(40) {
+        match random.below(40) {
             0..=14 => {
-                let count = 1 + u64::try_from(dice.below(4)).unwrap();
+                let count = 1 + u64::try_from(random.below(4)).unwrap();
                 source.write(epoch, value..value + count);
                 value += count;
             }
             15 => epoch += 1,
             16 if seed.is_multiple_of(2) => {
-                let kept = source.batches.len().saturating_sub(1 + dice.below(4));
+                let kept = source.batches.len().saturating_sub(1 + random.below(4));
                 let cut = source.batches.get(kept).map(|batch| parse(batch).header.base_offset);
                 if let Some(end) = cut.filter(|end| *end >= source.start) {
                     source.batches.truncate(kept);
                     (source.end, epoch, has_lost) = (end, epoch + 1, true);
                 }
             }
-            17 => source.start = source.end.min(source.start + i64::try_from(dice.below(12)).unwrap()),
+            17 => source.start = source.end.min(source.start + i64::try_from(random.below(12)).unwrap()),
             // Compaction can remove the evidence of a truncation, so a run has only one of the two.
             18 | 19 if !seed.is_multiple_of(2) && source.batches.len() > 1 => {
-                source.batches.remove(dice.below(source.batches.len() - 1));
+                source.batches.remove(random.below(source.batches.len() - 1));
             }
-            20 => cursor.doubt(),
+            20 => cursor.request_check(),
             21 | 22 => cursor = Cursor::new(&here, stopped.as_ref()),
             _ => {
                 let before = here.end;
-                if let Some(fault) = here.fetch(&mut cursor, &source, 1 + dice.below(3)) {
+                if let Some(fault) = here.fetch(&mut cursor, &source, 1 + random.below(3)) {
                     assert!(has_lost && fault.is_loss(), "seed {seed}: stopped by {fault:?}");
                     cursor = Cursor::new(&here, Some(&fault));
                     stopped = Some(fault);
@@ -176,7 +179,7 @@ fn assert_is_prefix(here: &Log, source: &Log, seed: u64) {
 }
 
 #[test]
-fn a_log_goes_on_only_as_the_beginning_of_the_sources() {
+fn log_grows_only_as_a_prefix_of_the_source_log() {
     let followed = (0..120).filter(|seed| simulate(*seed)).count();
     assert!((61..120).contains(&followed), "record loss must stop some runs, but not most: {followed}");
 }
@@ -188,22 +191,26 @@ fn log_of(values: std::ops::Range<u64>) -> Log {
 }
 
 #[test]
-fn a_topic_that_is_made_anew_is_noticed_without_ids() {
+fn recreated_topic_is_detected_without_topic_ids() {
     let mut here = log_of(0..5);
     assert_eq!(here.catch_up(&log_of(10..12), None), Err(Fault::Shorter { there: 2, here: 5 }));
     assert_eq!(here.catch_up(&log_of(10..14), None), Ok(false), "it waits for the high watermark");
     assert_eq!(here.catch_up(&log_of(10..30), None), Err(Fault::Differs { offset: 4 }));
-    assert_eq!(here.catch_up(&log_of(0..9), Some(&Fault::Differs { offset: 4 })), Ok(true), "records restored");
+    assert_eq!(
+        here.catch_up(&log_of(0..9), Some(&Fault::Differs { offset: 4 })),
+        Ok(true),
+        "records restored"
+    );
 
     let mut cursor = Cursor::new(&here, None);
     assert_eq!(here.fetch(&mut cursor, &log_of(0..10), 9), None);
-    cursor.doubt();
+    cursor.request_check();
     let other = log_of(10..30);
     assert_eq!((0..3).find_map(|_| here.fetch(&mut cursor, &other, 9)), Some(Fault::Differs { offset: 9 }));
 }
 
 #[test]
-fn a_check_steps_back_over_what_compaction_has_taken() {
+fn check_steps_back_over_compacted_offsets() {
     let mut source = log_of(0..40);
     source.batches.drain(20..35);
     assert_eq!(log_of(0..30).catch_up(&source, None), Ok(true));
@@ -221,7 +228,7 @@ fn a_check_finds_a_difference_behind_any_amount_of_compaction() {
 }
 
 #[test]
-fn what_the_source_has_lost_is_not_given_up_to_its_retention() {
+fn diverged_log_survives_source_retention() {
     let (mut here, source) = (log_of(0..5), Log { start: 8, ..log_of(10..20) });
     let loss = Fault::Differs { offset: 4 };
     assert_eq!(here.catch_up(&source, Some(&loss)), Err(loss));
@@ -229,7 +236,7 @@ fn what_the_source_has_lost_is_not_given_up_to_its_retention() {
 }
 
 #[test]
-fn without_a_topic_id_a_gap_after_a_break_keeps_the_log() {
+fn gap_after_interruption_keeps_the_log_without_topic_ids() {
     let refilled = Log { start: 8, ..log_of(10..20) };
     let mut here = log_of(0..5);
     let mut cursor = Cursor::new(&here, None).with_topic_id(false);
@@ -237,7 +244,7 @@ fn without_a_topic_id_a_gap_after_a_break_keeps_the_log() {
     assert_eq!(here.fetch(&mut cursor.clone(), &refilled, 9), stopped);
     assert_eq!(here.fetch(&mut cursor, &log_of(0..5), 9), None);
     let mut doubted = cursor.clone();
-    doubted.doubt();
+    doubted.request_check();
     assert_eq!(here.fetch(&mut doubted, &refilled, 9), stopped);
     assert_eq!(here.records().len(), 5);
 
@@ -248,7 +255,7 @@ fn without_a_topic_id_a_gap_after_a_break_keeps_the_log() {
 }
 
 #[test]
-fn old_messages_keep_offsets_and_times() {
+fn legacy_messages_keep_offsets_and_timestamps() {
     for codec in [Compression::None, Compression::Gzip] {
         let mut batch = BatchBuilder::new(0).compression(codec);
         (0..3_u8).for_each(|value| batch.append(100 + i64::from(value), None, Some(&[value]), &[]).unwrap());
@@ -260,7 +267,11 @@ fn old_messages_keep_offsets_and_times() {
         assert_eq!(here.records(), source.records());
         let last = parse(here.batches.last().unwrap()).header;
         assert_eq!((last.magic, last.partition_leader_epoch, last.max_timestamp), (2, OWN_EPOCH, 102));
-        assert_eq!(here.catch_up(&source, Some(&Fault::Differs { offset: 0 })), Ok(true), "the records match");
+        assert_eq!(
+            here.catch_up(&source, Some(&Fault::Differs { offset: 0 })),
+            Ok(true),
+            "the records match"
+        );
     }
 }
 
@@ -271,7 +282,7 @@ fn marker(offset: i64, is_commit: bool, value: Option<&[u8]>) -> Bytes {
 }
 
 #[test]
-fn markers_lose_the_epoch_of_the_sources_coordinator() {
+fn marker_coordinator_epoch_is_reset() {
     for value in [Some(&[0, 0, 0, 0, 0, 9][..]), None] {
         let (mut source, mut other, mut here) = (Log::default(), Log::default(), Log::default());
         source.append(&marker(0, true, value));
@@ -284,7 +295,7 @@ fn markers_lose_the_epoch_of_the_sources_coordinator() {
 }
 
 #[test]
-fn a_batch_that_was_passed_on_is_stored_only_where_its_records_are() {
+fn proxied_batch_is_found_only_at_its_own_offset() {
     let (sent, here) = (log_of(3..4).batches.remove(0), log_of(0..5));
     assert_eq!(is_stored(&parse(&sent), 3, &here), Ok(true));
     assert_eq!(is_stored(&parse(&sent), 2, &here), Ok(false));
@@ -293,29 +304,36 @@ fn a_batch_that_was_passed_on_is_stored_only_where_its_records_are() {
 }
 
 #[test]
-fn late_markers_are_no_writes() {
+fn late_markers_are_not_direct_writes() {
     let late = marker(4, true, None);
-    let look = |mut seen: Sighting, records: &[u8], here: Log| {
+    let look = |mut seen: SourceWriteCheck, records: &[u8], here: Log| {
         seen.on_records(records, &here);
         seen
     };
-    assert_eq!(look(Sighting::first(Some(4), 5), &late, log_of(0..4)), Sighting::SameBelow(5));
-    assert_eq!(Fingerprint::end_of_others(&late, &[]), None);
+    assert_eq!(
+        look(SourceWriteCheck::first(Some(4), 5), &late, log_of(0..4)),
+        SourceWriteCheck::SameBelow(5)
+    );
+    assert_eq!(Fingerprint::end_of_direct_writes(&late, &[]), None);
     let data = log_of(0..6).batches.remove(5);
     let both = [&late[..], &data[..]].concat();
-    assert_eq!(look(Sighting::first(Some(4), 6), &both, log_of(0..4)), Sighting::Written(5));
+    assert_eq!(look(SourceWriteCheck::first(Some(4), 6), &both, log_of(0..4)), SourceWriteCheck::Written(5));
     assert_eq!(
-        look(Sighting::first(None, 6), &data, log_of(10..20)),
-        Sighting::Written(5),
+        look(SourceWriteCheck::first(None, 6), &data, log_of(10..20)),
+        SourceWriteCheck::Written(5),
         "after a restart"
     );
-    assert_eq!(look(Sighting::first(Some(5), 6), &data, log_of(0..9)), Sighting::SameBelow(6), "same records");
-    assert_eq!(Fingerprint::end_of_others(&both, &[]), Some(6));
-    assert_eq!(Fingerprint::end_of_others(&both, &[Fingerprint::of(&parse(&data).header)]), None);
+    assert_eq!(
+        look(SourceWriteCheck::first(Some(5), 6), &data, log_of(0..9)),
+        SourceWriteCheck::SameBelow(6),
+        "same records"
+    );
+    assert_eq!(Fingerprint::end_of_direct_writes(&both, &[]), Some(6));
+    assert_eq!(Fingerprint::end_of_direct_writes(&both, &[Fingerprint::of(&parse(&data).header)]), None);
 }
 
 #[test]
-fn thousands_of_partitions_are_one_trouble() {
+fn faults_with_the_same_reason_are_aggregated() {
     let mut faults = Faults::default();
     (0..2_000).for_each(|index| faults.add("orders", index, &Fault::Missing));
     let troubles = faults.troubles();

@@ -4,25 +4,26 @@
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::mirror::{MirrorPlan, Trouble};
 
-use super::{SourceTopic, active_mirror, is_taken_by, stays_local, stopping};
-use crate::way_back::Likeness;
+use super::{SourceTopic, active_mirror, blocking_trouble, selects_topic, stays_local};
+pub use crate::deprecated::claims::*;
+use crate::write_back::LogMatch;
 
 /// The ends of one partition's local log and source log.
 #[derive(Clone, Copy, Debug)]
-pub struct Logs {
+pub struct LogEnds {
     /// The local log end offset.
     pub our_end: i64,
     /// The source's log end offset.
     pub their_end: i64,
     /// The result of comparing the last records before the lower of the two offsets.
-    pub likeness: Likeness,
+    pub likeness: LogMatch,
 }
 
-impl Logs {
+impl LogEnds {
     /// Returns whether the local log may be a prefix of the source's.
     #[must_use]
     pub fn may_be_prefix(&self) -> bool {
-        self.our_end <= self.their_end && self.likeness != Likeness::Different
+        self.our_end <= self.their_end && self.likeness != LogMatch::Different
     }
 }
 
@@ -30,7 +31,7 @@ impl Logs {
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
     /// The log end offsets, and whether the last common records are equal.
-    pub logs: Logs,
+    pub logs: LogEnds,
     /// The local log start offset.
     pub our_start: i64,
     /// The log start offset at the source.
@@ -40,7 +41,7 @@ pub struct Comparison {
 /// Returns whether a mirror may claim a topic, provided that its logs match.
 #[must_use]
 pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
-    is_taken_by(plan, &topic.name)
+    selects_topic(plan, &topic.name)
         && !stays_local(plan, topic)
         && active_mirror(image, topic).is_none_or(|other| other.name == plan.name)
 }
@@ -58,7 +59,7 @@ pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
 /// Returns a trouble that explains why the topic stays local and what to do.
 pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), Trouble> {
     let indexed = || (0..).zip(comparisons);
-    let logs: Vec<Logs> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
+    let logs: Vec<LogEnds> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
     check_claim(here, there, &logs)?;
     let Some((index, _)) = indexed().find(|(index, found)| !partition_matches(here, there, *index, found))
     else {
@@ -69,7 +70,7 @@ pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]
         "partition {index} of topic {name} has records that cannot be found at the source, so the topic stays local. \
          Delete it here to mirror it, or add \"!{name}\" to spec.topics"
     );
-    Err(stopping("RecordsOnlyHere", message))
+    Err(blocking_trouble("RecordsOnlyHere", message))
 }
 
 /// Returns whether one partition can follow the source without dropping a record that only this cluster has.
@@ -83,10 +84,10 @@ pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &
 }
 
 /// Treats a mirrored log that the source's retention has emptied as one that never had a record.
-fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> Logs {
+fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> LogEnds {
     let logs = found.logs;
     let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();
-    if is_emptied { Logs { our_end: 0, ..logs } } else { logs }
+    if is_emptied { LogEnds { our_end: 0, ..logs } } else { logs }
 }
 
 fn is_mirrored(topic: &Topic, index: i32) -> bool {
@@ -97,20 +98,23 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
 ///
 /// # Errors
 /// Returns a trouble that explains why the topic stays local and what to do.
-pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[Logs]) -> Result<(), Trouble> {
+pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), Trouble> {
     let name = &here.name;
-    let advice = format!("The topic stays local. Delete it here to mirror it, or add \"!{name}\" to spec.topics");
+    let advice =
+        format!("The topic stays local. Delete it here to mirror it, or add \"!{name}\" to spec.topics");
     let is_empty = logs.iter().all(|logs| logs.our_end == 0);
     let is_related = there.id == Some(here.source_id())
         || there.id == Some(here.id)
-        || logs.iter().any(|logs| logs.likeness == Likeness::Same);
+        || logs.iter().any(|logs| logs.likeness == LogMatch::Same);
     if !is_empty && !is_related {
-        let message = format!("topic {name} already exists here with records that did not come from the source. {advice}");
-        return Err(stopping("TopicExists", message));
+        let message = format!(
+            "topic {name} already exists here with records that did not come from the source. {advice}"
+        );
+        return Err(blocking_trouble("TopicExists", message));
     }
-    for (index, Logs { our_end, their_end, likeness }) in logs.iter().enumerate() {
+    for (index, LogEnds { our_end, their_end, likeness }) in logs.iter().enumerate() {
         let only_here = match likeness {
-            Likeness::Different => format!("the last records before offset {}", our_end.min(their_end)),
+            LogMatch::Different => format!("the last records before offset {}", our_end.min(their_end)),
             _ if our_end > their_end => format!("offsets {their_end} to {}", our_end - 1),
             _ => continue,
         };
@@ -118,13 +122,14 @@ pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[Logs]) -> Result<(
             "partition {index} of topic {name} has records that the source lacks ({only_here}), so save any that you need. \
              {advice}"
         );
-        return Err(stopping("RecordsOnlyHere", message));
+        return Err(blocking_trouble("RecordsOnlyHere", message));
     }
     if here.partition_count() > there.partitions() {
         let (ours, theirs) = (here.partition_count(), there.partitions());
-        let message =
-            format!("topic {name} already exists here with {ours} partitions, but the source has {theirs}. {advice}");
-        return Err(stopping("TopicExists", message));
+        let message = format!(
+            "topic {name} already exists here with {ours} partitions, but the source has {theirs}. {advice}"
+        );
+        return Err(blocking_trouble("TopicExists", message));
     }
     Ok(())
 }

@@ -14,17 +14,18 @@ use milena_crds::{
 };
 use uuid::Uuid;
 
-use super::{Listing, first_few, stopping};
+use super::{Listing, blocking_trouble, first_few};
+pub use crate::deprecated::deletions::*;
 
 /// Minimum time between the two reports from the source that confirm a deletion.
-const SECOND_LOOK: Duration = Duration::from_secs(1);
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(1);
 /// The same delay if the source lists no topics at all. A ZooKeeper-mode broker that has just started learns
 /// about brokers before it learns about topics.
-const SECOND_LOOK_AT_NOTHING: Duration = Duration::from_secs(5);
+const EMPTY_LIST_CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
 
 /// The state of a topic at the source, according to a Metadata request for it to every source broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum SourceTopicState {
     /// All brokers report the topic as unknown.
     Deleted,
     /// At least one broker reports a different topic id, and the others report the topic as unknown.
@@ -35,43 +36,47 @@ pub enum Fate {
     Unclear,
 }
 
-impl Fate {
+impl SourceTopicState {
     fn is_gone(self) -> bool {
-        matches!(self, Fate::Deleted | Fate::MadeAnew)
+        matches!(self, SourceTopicState::Deleted | SourceTopicState::MadeAnew)
     }
 }
 
 /// Returns a topic's state, given one response per source broker. `None` stands for a broker that did not
 /// respond.
 #[must_use]
-pub fn fate_of(topic: &Topic, answers: &[Option<MetadataResponse>]) -> Fate {
-    let fates: Vec<Fate> =
-        answers.iter().map(|answer| answer.as_ref().map_or(Fate::Unclear, |it| word_of(topic, it))).collect();
+pub fn source_topic_state(topic: &Topic, answers: &[Option<MetadataResponse>]) -> SourceTopicState {
+    let fates: Vec<SourceTopicState> = answers
+        .iter()
+        .map(|answer| answer.as_ref().map_or(SourceTopicState::Unclear, |it| state_in_response(topic, it)))
+        .collect();
     // A broker that is listed but was not queried may be the only one with current metadata.
     let are_all_asked = answers.iter().flatten().all(|answer| answer.brokers.len() == answers.len());
     match () {
-        () if fates.contains(&Fate::Hidden) => Fate::Hidden,
-        () if fates.is_empty() || fates.contains(&Fate::Unclear) || !are_all_asked => Fate::Unclear,
-        () if fates.contains(&Fate::MadeAnew) => Fate::MadeAnew,
-        () => Fate::Deleted,
+        () if fates.contains(&SourceTopicState::Hidden) => SourceTopicState::Hidden,
+        () if fates.is_empty() || fates.contains(&SourceTopicState::Unclear) || !are_all_asked => {
+            SourceTopicState::Unclear
+        }
+        () if fates.contains(&SourceTopicState::MadeAnew) => SourceTopicState::MadeAnew,
+        () => SourceTopicState::Deleted,
     }
 }
 
-fn word_of(topic: &Topic, answer: &MetadataResponse) -> Fate {
-    let Some(origin) = &topic.origin else { return Fate::Unclear };
+fn state_in_response(topic: &Topic, answer: &MetadataResponse) -> SourceTopicState {
+    let Some(origin) = &topic.origin else { return SourceTopicState::Unclear };
     let is_same_cluster =
         !origin.cluster.is_empty() && answer.cluster_id.as_deref() == Some(&*origin.cluster);
     let named = answer.topics.iter().find(|it| it.name.as_ref().is_some_and(|name| *name.0 == *topic.name));
     let Some(named) = named.filter(|_| is_same_cluster && answer.controller_id.0 >= 0) else {
-        return Fate::Unclear;
+        return SourceTopicState::Unclear;
     };
     match ResponseError::try_from_code(named.error_code) {
-        Some(ResponseError::UnknownTopicOrPartition) => Fate::Deleted,
-        Some(ResponseError::TopicAuthorizationFailed) => Fate::Hidden,
+        Some(ResponseError::UnknownTopicOrPartition) => SourceTopicState::Deleted,
+        Some(ResponseError::TopicAuthorizationFailed) => SourceTopicState::Hidden,
         None if !named.topic_id.is_nil() && origin.id.is_some_and(|id| id != named.topic_id) => {
-            Fate::MadeAnew
+            SourceTopicState::MadeAnew
         }
-        _ => Fate::Unclear,
+        _ => SourceTopicState::Unclear,
     }
 }
 
@@ -82,10 +87,15 @@ pub struct Deletions(HashMap<Uuid, Duration>);
 impl Deletions {
     /// Records the states of all unlisted topics, and returns the topics to delete. `now` is a monotonic
     /// time.
-    pub fn decide(&mut self, fates: &[(Uuid, Fate)], listing: &Listing, now: Duration) -> Vec<Uuid> {
+    pub fn decide(
+        &mut self,
+        fates: &[(Uuid, SourceTopicState)],
+        listing: &Listing,
+        now: Duration,
+    ) -> Vec<Uuid> {
         let gone = fates.iter().filter(|(_, fate)| fate.is_gone());
         self.0 = gone.map(|(id, _)| (*id, self.0.get(id).copied().unwrap_or(now))).collect();
-        let wait = if listing.topics.is_empty() { SECOND_LOOK_AT_NOTHING } else { SECOND_LOOK };
+        let wait = if listing.topics.is_empty() { EMPTY_LIST_CONFIRMATION_DELAY } else { CONFIRMATION_DELAY };
         self.0.iter().filter(|(_, since)| now.saturating_sub(**since) >= wait).map(|(id, _)| *id).collect()
     }
 }
@@ -114,7 +124,7 @@ impl DeletionGuard {
     pub fn review(
         &mut self,
         plan: &MirrorPlan,
-        unlisted: &[(&Topic, Fate)],
+        unlisted: &[(&Topic, SourceTopicState)],
         due: Vec<Uuid>,
         is_restorable: bool,
     ) -> Review {
@@ -145,7 +155,7 @@ impl DeletionGuard {
             names::CONFIRM_DELETIONS,
         );
         let is_certain = due.iter().any(|id| self.unconfirmed.contains(id));
-        Review::Stop(is_certain.then(|| stopping("SourceLostTopics", message)))
+        Review::Stop(is_certain.then(|| blocking_trouble("SourceLostTopics", message)))
     }
 
     /// The token depends on the topic ids, so an annotation that is left in place confirms no later deletion.

@@ -23,13 +23,13 @@ use milena_crds::{
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
-    claims::{Comparison, Logs, check_claim, check_topic},
-    deletions::{DeletionGuard, Deletions, Fate, Review, fate_of},
-    rights::{SourceQuotas, shared_quota_changes, user_changes},
-    settings::{Defaults, SourceSetting, SourceSettings},
+    acls::{SourceQuotas, shared_quota_changes, user_changes},
+    claims::{Comparison, LogEnds, check_claim, check_topic},
+    configs::{Defaults, SourceConfig, SourceConfigs},
+    deletions::{DeletionGuard, Deletions, Review, SourceTopicState, source_topic_state},
     *,
 };
-use crate::way_back::Likeness;
+use crate::write_back::LogMatch;
 
 fn plan(topics: &[&str]) -> MirrorPlan {
     let topics = Patterns(topics.iter().map(|pattern| (*pattern).to_owned()).collect());
@@ -87,7 +87,7 @@ fn answer(cluster: &str, topics: &Topics, hidden: Option<&str>, asked: Option<&s
 }
 
 #[test]
-fn topics_follow_and_none_is_deleted_that_the_source_still_has() {
+fn topics_converge_and_existing_source_topics_are_never_deleted() {
     const NAMES: [&str; 4] = ["a", "b", "_schemas", "__consumer_offsets"];
     for seed in 0..60 {
         let random = &mut StdRng::seed_from_u64(seed);
@@ -128,7 +128,7 @@ fn topics_follow_and_none_is_deleted_that_the_source_still_has() {
                     Difference::Unlisted(here) => {
                         let answers =
                             [0, 1, 2].map(|it| (it > 0 || !is_silent).then(|| ask(it, Some(&here.name))));
-                        fates.push((id, fate_of(here, &answers)));
+                        fates.push((id, source_topic_state(here, &answers)));
                     }
                     _ => {}
                 }
@@ -172,8 +172,8 @@ fn only_this_mirrors_topics_of_this_source_can_be_unlisted() {
 }
 
 #[test]
-fn a_topic_is_claimed_where_no_record_of_it_is_lost() {
-    use Likeness::{Different, Same, Unknown};
+fn topic_is_claimed_only_if_no_record_is_lost() {
+    use LogMatch::{Different, Same, Unknown};
     let there =
         SourceTopic { id: Some(Uuid::from_u128(1)), leaders: vec![0], replicas: 1, is_internal: false };
     for (id, partitions, (our_end, their_end, likeness), refused) in [
@@ -187,7 +187,7 @@ fn a_topic_is_claimed_where_no_record_of_it_is_lost() {
         (1, 1, (10, 9, Same), Some("RecordsOnlyHere")),
     ] {
         let here = topic("a", Uuid::from_u128(id), partitions, None);
-        let found = check_claim(&here, &there, &[Logs { our_end, their_end, likeness }]).err();
+        let found = check_claim(&here, &there, &[LogEnds { our_end, their_end, likeness }]).err();
         assert_eq!(found.map(|trouble| trouble.reason).as_deref(), refused, "{id} {our_end} {likeness:?}");
     }
 }
@@ -204,7 +204,7 @@ fn claim_is_refused_if_following_would_empty_a_local_log() {
     let id = Uuid::from_u128(1);
     let there = SourceTopic { id: Some(id), leaders: vec![0], replicas: 1, is_internal: false };
     let here = served_here(&topic("a", id, 1, None));
-    let logs = Logs { our_end: 5, their_end: 9, likeness: Likeness::Unknown };
+    let logs = LogEnds { our_end: 5, their_end: 9, likeness: LogMatch::Unknown };
     let check = |their_start| check_topic(&here, &there, &[Comparison { logs, our_start: 0, their_start }]);
     assert_eq!(check(4), Ok(()));
     assert_eq!(check(5).unwrap_err().reason, "RecordsOnlyHere");
@@ -232,7 +232,7 @@ fn confirmation_covers_only_the_topics_that_the_condition_named() {
     let topics = [1, 2, 3, 4].map(|id| topic("a", Uuid::from_u128(id), 1, None));
     let review = |guard: &mut DeletionGuard, token: &str, gone: &[Arc<Topic>], is_restorable| {
         let plan = MirrorPlan { confirmed_deletions: token.to_owned(), ..plan(&["*"]) };
-        let fates: Vec<_> = gone.iter().map(|topic| (&**topic, Fate::Deleted)).collect();
+        let fates: Vec<_> = gone.iter().map(|topic| (&**topic, SourceTopicState::Deleted)).collect();
         match guard.review(&plan, &fates, gone.iter().map(|topic| topic.id).collect(), is_restorable) {
             Review::Proceed(due) => Ok(due.len()),
             Review::Stop(trouble) => Err(trouble.unwrap().message.rsplit('"').nth(1).unwrap().to_owned()),
@@ -252,7 +252,7 @@ fn config(all: &[(&str, &str)]) -> Config {
 }
 
 #[test]
-fn settings_that_hold_there_hold_here() {
+fn effective_source_configs_are_mirrored() {
     let theirs = [
         ("cleanup.policy", "delete", true),
         ("retention.ms", "604800000", false),
@@ -267,8 +267,8 @@ fn settings_that_hold_there_hold_here() {
         ("leader.replication.throttled.replicas", "0:7", true),
     ];
     let theirs =
-        theirs.map(|(name, value, is_own)| (name.into(), SourceSetting { value: value.into(), is_own }));
-    let (theirs, brokers) = (SourceSettings(theirs.into()), config(&[("log.retention.hours", "1")]));
+        theirs.map(|(name, value, is_own)| (name.into(), SourceConfig { value: value.into(), is_own }));
+    let (theirs, brokers) = (SourceConfigs(theirs.into()), config(&[("log.retention.hours", "1")]));
     let ours = config(&[("segment.ms", "1"), ("preallocate", "true")]);
     let (changes, lacking) =
         theirs.changes_here(&ours, Defaults { brokers: &brokers, min_in_sync: 1, replicas: 2 });
@@ -296,7 +296,7 @@ fn rule(kind: AclResourceType, name: &str, pattern: AclPatternType) -> Binding {
 }
 
 #[test]
-fn rights_follow_as_far_as_the_mirror_reaches() {
+fn acls_are_narrowed_to_the_mirror_patterns() {
     use AclPatternType::{Literal, Prefix};
     use AclResourceType::{Cluster, Topic};
     let (few, mut users) = (plan(&["orders", "shop-*"]), Users::default());
@@ -323,7 +323,7 @@ fn rights_follow_as_far_as_the_mirror_reaches() {
 }
 
 #[test]
-fn a_shared_quota_that_was_given_here_stays() {
+fn locally_set_shared_quota_is_kept() {
     let key = (QuotaEntity { user: Some(Whose::Others), client: None }, Quota::ProducerByteRate);
     let source =
         |value: Option<f64>| value.map(|value| (key.clone(), value)).into_iter().collect::<SourceQuotas>();
@@ -346,12 +346,12 @@ fn a_shared_quota_that_was_given_here_stays() {
 fn vendor_topics_are_mirrored_only_if_named_in_full() {
     for name in ["__amazon_msk_canary", "_confluent-metrics", "_redpanda.audit_log", "__strimzi_store_topic"]
     {
-        assert!(!is_taken_by(&plan(&["*", "_*"]), name), "{name}");
-        assert!(is_taken_by(&plan(&["*", name]), name), "{name}");
+        assert!(!selects_topic(&plan(&["*", "_*"]), name), "{name}");
+        assert!(selects_topic(&plan(&["*", name]), name), "{name}");
     }
     for name in
         ["_schemas", "_confluent-ksql-default__command_topic", "__amazon_msk_connect_offsets_a", "__own"]
     {
-        assert!(is_taken_by(&plan(&["*"]), name), "{name}");
+        assert!(selects_topic(&plan(&["*"]), name), "{name}");
     }
 }

@@ -26,12 +26,12 @@ use super::{Ledger, Log, PARTITIONS, Source, store::Store};
 use crate::{
     topics::{
         Difference, Listing,
-        claims::{Comparison, Logs, check_topic, may_claim, may_fetch, partition_matches},
+        claims::{Comparison, LogEnds, check_topic, may_claim, may_fetch, partition_matches},
         compare,
-        deletions::{DeletionGuard, Deletions, Review, fate_of},
+        deletions::{DeletionGuard, Deletions, Review, source_topic_state},
         free_id, outdated_plan, skipped_after_cutover,
     },
-    way_back::Likeness,
+    write_back::LogMatch,
 };
 
 type Key = (Uuid, i32);
@@ -84,14 +84,14 @@ fn source_log(source: &Source, topic: &Topic, index: i32) -> Log {
 fn compare_logs(ours: &Log, theirs: &Log) -> Comparison {
     let mut common = ours.start.max(theirs.start)..ours.records.len().min(theirs.records.len());
     let likeness = match common.next_back() {
-        Some(last) if ours.records[last] == theirs.records[last] => Likeness::Same,
-        Some(_) => Likeness::Different,
-        None => Likeness::Unknown,
+        Some(last) if ours.records[last] == theirs.records[last] => LogMatch::Same,
+        Some(_) => LogMatch::Different,
+        None => LogMatch::Unknown,
     };
     let [our_start, our_end, their_start, their_end] =
         [ours.start, ours.records.len(), theirs.start, theirs.records.len()]
             .map(|it| i64::try_from(it).unwrap());
-    Comparison { logs: Logs { our_end, their_end, likeness }, our_start, their_start }
+    Comparison { logs: LogEnds { our_end, their_end, likeness }, our_start, their_start }
 }
 
 impl Broker {
@@ -244,7 +244,7 @@ impl Broker {
         let mut fates = Vec::new();
         for difference in &differences {
             if let Difference::Unlisted(here) = difference {
-                fates.push((*here, fate_of(here, &[Some(metadata(source, Some(&here.name)))])));
+                fates.push((*here, source_topic_state(here, &[Some(metadata(source, Some(&here.name)))])));
             }
         }
         let by_id: Vec<_> = fates.iter().map(|(topic, fate)| (topic.id, *fate)).collect();

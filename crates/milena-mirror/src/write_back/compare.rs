@@ -10,7 +10,7 @@ use milena_records::{Batches, TimestampType};
 use super::batches::MAX_RECORDS_BYTES;
 
 /// The content of one offset.
-enum Held {
+enum OffsetContent {
     Marker,
     Record {
         content: u64,
@@ -22,7 +22,7 @@ enum Held {
 
 /// The result of comparing two logs at their common offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Likeness {
+pub enum LogMatch {
     /// All common offsets have the same content.
     Same,
     /// At least one offset differs.
@@ -34,35 +34,36 @@ pub enum Likeness {
 /// Compares two sequences of batches. Producer ids, compression and batch boundaries may differ, and a marker
 /// may replace a transactional record.
 #[must_use]
-pub fn compare_records(ours: &[u8], theirs: &[u8]) -> Likeness {
-    let (theirs, mut likeness) = (by_offset(theirs), Likeness::Unknown);
+pub fn compare_records(ours: &[u8], theirs: &[u8]) -> LogMatch {
+    let (theirs, mut likeness) = (by_offset(theirs), LogMatch::Unknown);
     for (offset, ours) in by_offset(ours) {
         match (&ours, theirs.get(&offset)) {
-            (_, Some(theirs)) if !is_same(&ours, theirs) => return Likeness::Different,
-            (Held::Record { .. }, Some(Held::Record { .. })) => likeness = Likeness::Same,
+            (_, Some(theirs)) if !is_same(&ours, theirs) => return LogMatch::Different,
+            (OffsetContent::Record { .. }, Some(OffsetContent::Record { .. })) => likeness = LogMatch::Same,
             _ => {}
         }
     }
     likeness
 }
 
-fn is_same(one: &Held, other: &Held) -> bool {
+fn is_same(one: &OffsetContent, other: &OffsetContent) -> bool {
     match (one, other) {
-        (Held::Marker, Held::Marker) => true,
-        (Held::Marker, Held::Record { is_transactional, .. })
-        | (Held::Record { is_transactional, .. }, Held::Marker) => *is_transactional,
-        (Held::Record { content, timestamp, .. }, Held::Record { content: same, timestamp: then, .. }) => {
-            content == same && timestamp.zip(*then).is_none_or(|(one, other)| one == other)
-        }
+        (OffsetContent::Marker, OffsetContent::Marker) => true,
+        (OffsetContent::Marker, OffsetContent::Record { is_transactional, .. })
+        | (OffsetContent::Record { is_transactional, .. }, OffsetContent::Marker) => *is_transactional,
+        (
+            OffsetContent::Record { content, timestamp, .. },
+            OffsetContent::Record { content: same, timestamp: then, .. },
+        ) => content == same && timestamp.zip(*then).is_none_or(|(one, other)| one == other),
     }
 }
 
-fn by_offset(batches: &[u8]) -> BTreeMap<i64, Held> {
+fn by_offset(batches: &[u8]) -> BTreeMap<i64, OffsetContent> {
     let mut held = BTreeMap::new();
     for batch in Batches::new(batches).flatten() {
         let header = &batch.header;
         if header.is_control() {
-            held.insert(header.base_offset, Held::Marker);
+            held.insert(header.base_offset, OffsetContent::Marker);
             continue;
         }
         let Ok(records) = batch.records(MAX_RECORDS_BYTES) else { continue };
@@ -75,7 +76,7 @@ fn by_offset(batches: &[u8]) -> BTreeMap<i64, Held> {
             let is_transactional = header.is_transactional();
             held.insert(
                 record.offset,
-                Held::Record { content: content.finish(), timestamp, is_transactional },
+                OffsetContent::Record { content: content.finish(), timestamp, is_transactional },
             );
         }
     }

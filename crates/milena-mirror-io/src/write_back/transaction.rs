@@ -11,13 +11,13 @@ use kafka_protocol::{
     },
 };
 use milena_admin::{Cluster, Result};
-use milena_mirror::way_back::{Outgoing, Producer};
+use milena_mirror::write_back::{Outgoing, Producer};
 use tokio::time::sleep;
 
 use super::link::{PRODUCE_VERSION, offset_in, produce_request};
 use crate::topics::{
-    ask::{check, only, text, topic_name},
-    logs::Place,
+    logs::PartitionLeader,
+    requests::{check, only, text, topic_name},
 };
 
 /// The last version of these requests in which a producer epoch spans many transactions, and FindCoordinator
@@ -57,7 +57,7 @@ pub async fn find_coordinator(source: &Cluster, id: &str) -> Result<i32> {
 impl Aborter {
     /// Initializes the producer, which fences the partition's former leaders. A transaction that one of them
     /// left open is aborted, which advances the source's end offset.
-    pub async fn begin(source: &Cluster, mirror: &str, place: Place<'_>) -> Result<Aborter> {
+    pub async fn begin(source: &Cluster, mirror: &str, place: PartitionLeader<'_>) -> Result<Aborter> {
         let name = format!("milena-mirror.{mirror}.{}.{}", place.topic, place.index);
         let what = format!("transactional id {name}");
         let coordinator = find_coordinator(source, &name).await?;
@@ -77,7 +77,7 @@ impl Aborter {
     }
 
     /// Begins a transaction in the partition.
-    pub async fn add_partition(&self, source: &Cluster, place: Place<'_>) -> Result<()> {
+    pub async fn add_partition(&self, source: &Cluster, place: PartitionLeader<'_>) -> Result<()> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(place.topic))
             .with_partitions(vec![place.index]);
@@ -98,7 +98,12 @@ impl Aborter {
     }
 
     /// Writes a batch in the transaction, and returns its offset.
-    pub async fn produce(&mut self, source: &Cluster, place: Place<'_>, batch: Outgoing) -> Result<i64> {
+    pub async fn produce(
+        &mut self,
+        source: &Cluster,
+        place: PartitionLeader<'_>,
+        batch: Outgoing,
+    ) -> Result<i64> {
         let batch = batch.in_transaction_of(self.producer);
         let request = produce_request([(place.topic, place.index, &batch.to_bytes())].into_iter());
         let request = request.with_transactional_id(Some(self.id.clone()));

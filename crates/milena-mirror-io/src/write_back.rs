@@ -10,7 +10,7 @@ mod writer;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
-use milena_mirror::topics::{is_taken_by, shorten, stopping};
+use milena_mirror::topics::{blocking_trouble, limit_per_reason, selects_topic};
 use milena_replicas::View;
 use tokio::{
     task::{AbortHandle, JoinSet},
@@ -19,7 +19,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::Mirror;
-use link::Link;
+use link::WriteBackLink;
 use writer::Writer;
 
 const PART: &str = "write-back";
@@ -58,7 +58,7 @@ async fn run(mirror: Arc<Mirror>) {
 
 /// One writer for each of the mirror's partitions that this broker leads. Dropping this value stops them.
 struct Writers {
-    link: Arc<Link>,
+    link: Arc<WriteBackLink>,
     tasks: JoinSet<()>,
     /// Writers by topic id and partition index.
     running: HashMap<(Uuid, i32), (Arc<Writer>, AbortHandle)>,
@@ -68,7 +68,7 @@ struct Writers {
 impl Writers {
     fn new(mirror: &Arc<Mirror>) -> Writers {
         Writers {
-            link: Arc::new(Link::new(mirror.clone())),
+            link: Arc::new(WriteBackLink::new(mirror.clone())),
             tasks: JoinSet::new(),
             running: HashMap::new(),
             seen: None,
@@ -83,7 +83,7 @@ impl Writers {
         let mut before = std::mem::take(&mut self.running);
         let topics = view.image.topics.values();
         for topic in
-            topics.filter(|it| it.mirror.as_deref() == Some(&plan.name) && is_taken_by(plan, &it.name))
+            topics.filter(|it| it.mirror.as_deref() == Some(&plan.name) && selects_topic(plan, &it.name))
         {
             let replicas = view.hosted.topic(topic.id).into_iter().flat_map(|hosted| hosted.open.values());
             for replica in replicas.filter(|it| it.is_leader() && it.state().mirror.is_none()) {
@@ -103,28 +103,30 @@ impl Writers {
     fn report(&self, plan: &MirrorPlan) -> PartReport {
         let mut report = PartReport::default();
         for ((id, index), (writer, _)) in &self.running {
-            let (standing, replica) = (writer.standing(), &writer.replica);
-            let records = standing.end.map_or(0, |end| (replica.high_watermark() - end).max(0));
-            let seconds = i64::try_from(standing.in_step.elapsed().as_secs()).unwrap_or(i64::MAX);
+            let (status, replica) = (writer.status(), &writer.replica);
+            let records = status.end.map_or(0, |end| (replica.high_watermark() - end).max(0));
+            let seconds = i64::try_from(status.in_sync_at.elapsed().as_secs()).unwrap_or(i64::MAX);
             let lag = Lag { records, seconds: if records > 0 { seconds } else { 0 } };
             report.lag.entry(replica.topic.to_string()).or_default().add(lag);
-            if let Some(why) = standing.trouble {
+            if let Some(why) = status.trouble {
                 let message = format!("cannot write partition {} back to the source: {why}", replica.name());
-                report.troubles.push(stopping("SourceNotInStep", message));
-            } else if plan.phase == Phase::Returning && standing.ready_in == Some(plan.round) {
+                report.troubles.push(blocking_trouble("SourceNotInStep", message));
+            } else if plan.phase == Phase::Returning && status.ready_in == Some(plan.round) {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
         // A round blocks clients, so it must not start before every partition has been compared.
-        if self.running.values().any(|(writer, _)| writer.standing().end.is_none()) {
-            report.waits_for.push("waiting for the first comparison of partitions with the source".to_owned());
+        if self.running.values().any(|(writer, _)| writer.status().end.is_none()) {
+            report
+                .waits_for
+                .push("waiting for the first comparison of partitions with the source".to_owned());
         }
         // Report this explicitly, because the controller may not know yet that a new topic belongs to the
         // mirror.
         if plan.phase == Phase::Returning && report.ready.len() < self.running.len() {
             report.waits_for.push("waiting for records to be written back to the source".to_owned());
         }
-        report.troubles = shorten(report.troubles);
+        report.troubles = limit_per_reason(report.troubles);
         report
     }
 }

@@ -11,40 +11,42 @@ use milena_auth::acl::Binding;
 use milena_control::quotas::{Quota, QuotaEntity, Whose};
 use milena_crds::mirror::{MirrorPlan, Phase, Trouble};
 use milena_mirror::topics::{
-    first_acls::AllRules,
-    first_few,
-    rights::{SourceQuotas, shared_quota_changes, user_changes},
-    stopping, told,
+    acls::{SourceQuotas, shared_quota_changes, user_changes},
+    blocking_trouble,
+    describe_acls_v0::DescribeAllAclsV0,
+    first_few, warning_trouble,
 };
 use milena_node::{auth::bindings, node::Node};
 use tokio::time::Instant;
 
 use super::{
-    ask::{check, is_transient},
-    follow::side_by_side,
+    follow::run_concurrently,
+    requests::{check, is_transient},
 };
 
 /// Delay after an authorization failure, because the source logs each denied request. The last comparison of
 /// a cutover ignores it.
-const AFTER_REFUSAL: Duration = Duration::from_secs(30);
+const DENIED_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The results of the last sync of ACLs and quotas.
 #[derive(Default)]
-pub struct Rights {
+pub struct AclSync {
     refused: Option<Instant>,
     quotas: SourceQuotas,
     troubles: Vec<Trouble>,
 }
 
-impl Rights {
+impl AclSync {
     /// Syncs the mirror's KafkaUsers and shared quotas with the source. A cutover is retried if its last
     /// comparison fails temporarily.
     pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
-        if plan.phase != Phase::Holding && self.refused.is_some_and(|since| since.elapsed() < AFTER_REFUSAL) {
+        if plan.phase != Phase::Holding
+            && self.refused.is_some_and(|since| since.elapsed() < DENIED_RETRY_DELAY)
+        {
             return self.troubles.clone();
         }
         let (mut left_out, mut troubles) = (Vec::new(), Vec::new());
-        let rules = list_rules(source, &mut left_out).await;
+        let rules = list_acls(source, &mut left_out).await;
         let quotas = list_quotas(source, &mut left_out).await;
         self.refused = [rules.as_ref().err(), quotas.as_ref().err()]
             .into_iter()
@@ -56,7 +58,7 @@ impl Rights {
             .flatten()
             .find(|error| is_transient(error));
         if let Some(error) = failure.filter(|_| plan.phase == Phase::Holding) {
-            return vec![stopping(
+            return vec![blocking_trouble(
                 "SourceUnreachable",
                 format!("cannot read the source's ACLs and quotas: {error}"),
             )];
@@ -65,7 +67,8 @@ impl Rights {
         // A cluster without authorization needs no ACLs.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
         {
-            troubles.push(told("RightsHidden", format!("cannot mirror the source's ACLs: {error}")));
+            troubles
+                .push(warning_trouble("RightsHidden", format!("cannot mirror the source's ACLs: {error}")));
         }
         let changes = user_changes(plan, &users, rules.as_deref().ok(), quotas.as_ref().ok());
         let mut jobs: Vec<_> =
@@ -76,20 +79,21 @@ impl Rights {
                 changes.into_iter().map(|(entity, changes)| node.control.alter_quotas(entity, changes)),
             );
             let named = |(entity, quota): (QuotaEntity, Quota)| {
-                format!("{} of {}, which has a different value here", quota.name(), shown(&entity))
+                format!("{} of {}, which has a different value here", quota.name(), describe_entity(&entity))
             };
             left_out.extend(differing.into_iter().map(named));
         }
-        match side_by_side(jobs).await.into_iter().find_map(std::result::Result::err) {
-            Some(refusal) => {
-                troubles.push(told("RightsLeftOut", format!("cannot store the mirrored ACLs and quotas: {refusal}")))
-            }
+        match run_concurrently(jobs).await.into_iter().find_map(std::result::Result::err) {
+            Some(refusal) => troubles.push(warning_trouble(
+                "RightsLeftOut",
+                format!("cannot store the mirrored ACLs and quotas: {refusal}"),
+            )),
             None => self.quotas = quotas.unwrap_or_else(|_| std::mem::take(&mut self.quotas)),
         }
         if !left_out.is_empty() {
             let message =
                 format!("these ACLs and quotas of the source are not mirrored: {}", first_few(left_out));
-            troubles.push(told("RightsLeftOut", message));
+            troubles.push(warning_trouble("RightsLeftOut", message));
         }
         self.troubles = troubles;
         self.troubles.clone()
@@ -100,7 +104,7 @@ fn is_refusal(error: &Error) -> bool {
     error.kafka().is_some_and(|error| error.is(ResponseError::ClusterAuthorizationFailed))
 }
 
-fn shown(entity: &QuotaEntity) -> String {
+fn describe_entity(entity: &QuotaEntity) -> String {
     let part = |kind: &str, whose: &Option<Whose>| match whose.as_ref()? {
         Whose::Others => Some(format!("the default {kind}")),
         Whose::Named(name) => Some(format!("{kind} {name}")),
@@ -113,7 +117,7 @@ fn shown(entity: &QuotaEntity) -> String {
 }
 
 /// Lists the source's ACLs. Those that this cluster cannot represent are added to `left_out`.
-pub async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
+pub async fn list_acls(source: &Cluster, left_out: &mut Vec<String>) -> Result<Vec<Binding>> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(bindings::ANY)
         .with_resource_name_filter(None)
@@ -123,7 +127,7 @@ pub async fn list_rules(source: &Cluster, left_out: &mut Vec<String>) -> Result<
         .with_operation(bindings::ANY)
         .with_permission_type(bindings::ANY);
     let response = match source.ask_any(&request, i16::MAX).await {
-        Err(Error::Unsupported { .. }) => source.ask_any(&AllRules, 0).await?.0,
+        Err(Error::Unsupported { .. }) => source.ask_any(&DescribeAllAclsV0, 0).await?.0,
         response => response?,
     };
     check(response.error_code, response.error_message.as_deref(), "the source")?;

@@ -24,35 +24,35 @@ use tokio::{
 use crate::{
     Mirror,
     topics::{
-        ask::{self, check, topic_name},
-        logs::Place,
+        logs::PartitionLeader,
+        requests::{self, check, topic_name},
     },
 };
 
 /// Maximum number of partitions that hold records in memory at the same time.
-const STEPS_AT_ONCE: usize = 256;
+const MAX_CONCURRENT_STEPS: usize = 256;
 /// Target size in bytes of all requests to one broker in one round trip.
 const ROUND_BYTES: usize = 8 << 20;
 /// Time for which the source's topic metadata is cached for all writers.
-pub const SHARED_FOR: Duration = Duration::from_secs(1);
+pub const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
 /// The last version of Produce that does not implicitly add partitions to a transaction. It also uses topic
 /// names.
 pub const PRODUCE_VERSION: i16 = 11;
 
 /// The writers' shared access to the source.
-pub struct Link {
+pub struct WriteBackLink {
     /// The mirror.
     pub mirror: Arc<Mirror>,
     /// Limits concurrent steps. A writer holds a permit during a step.
     pub steps: Semaphore,
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
     /// For each topic, whether the source mirrors it from this cluster, and the time of that check.
-    circles: Mutex<HashMap<String, Circle>>,
+    loops: Mutex<HashMap<String, LoopCheck>>,
     /// Job queues by source broker and delivery mode. A queue's task ends when the queue is dropped.
     queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
 }
 
-type Circle = (Instant, Arc<OnceCell<bool>>);
+type LoopCheck = (Instant, Arc<OnceCell<bool>>);
 
 /// How the batches of a job are kept in order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -73,15 +73,15 @@ struct Job {
     answer: oneshot::Sender<Vec<Result<i64>>>,
 }
 
-impl Link {
+impl WriteBackLink {
     /// Creates a link. Connections are opened on demand.
-    pub fn new(mirror: Arc<Mirror>) -> Link {
-        let steps = Semaphore::new(STEPS_AT_ONCE);
-        Link {
+    pub fn new(mirror: Arc<Mirror>) -> WriteBackLink {
+        let steps = Semaphore::new(MAX_CONCURRENT_STEPS);
+        WriteBackLink {
             mirror,
             steps,
             listing: Default::default(),
-            circles: Mutex::default(),
+            loops: Mutex::default(),
             queues: Mutex::default(),
         }
     }
@@ -92,37 +92,42 @@ impl Link {
         if let Some((_, listing)) = known.as_ref().filter(|(since, _)| since.elapsed() < age) {
             return Ok(listing.clone());
         }
-        let listing = Arc::new(ask::list_topics(source).await?);
+        let listing = Arc::new(requests::list_topics(source).await?);
         *known = Some((Instant::now(), listing.clone()));
         Ok(listing)
     }
 
     /// Returns whether the source syncs a topic with this cluster through its own mirror.
-    pub async fn is_circle(&self, source: &Cluster, topic: &str) -> Result<bool> {
+    pub async fn is_loop(&self, source: &Cluster, topic: &str) -> Result<bool> {
         let answer = {
-            let mut circles = self.circles.lock();
-            let known = circles.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
-            if known.1.initialized() && known.0.elapsed() > SHARED_FOR * 10 {
+            let mut loops = self.loops.lock();
+            let known = loops.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
+            if known.1.initialized() && known.0.elapsed() > METADATA_CACHE_TIME * 10 {
                 *known = (Instant::now(), Arc::default());
             }
             known.1.clone()
         };
         let our_id = self.mirror.node.view().image.cluster_id.clone();
-        answer.get_or_try_init(|| ask::mirrors_us(source, topic, &our_id)).await.copied()
+        answer.get_or_try_init(|| requests::mirrors_this_cluster(source, topic, &our_id)).await.copied()
     }
 
     /// Produces batches in order, and returns the offset of each.
-    pub async fn produce(&self, place: Place<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
+    pub async fn produce(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Vec<Result<i64>> {
         self.submit(place, batches, Delivery::Sequenced).await
     }
 
     /// Produces batches of several producers in one round trip, and returns the offset of the last one. After an error the
     /// source has a prefix of the batches.
-    pub async fn produce_chain(&self, place: Place<'_>, batches: Vec<Bytes>) -> Result<i64> {
-        self.submit(place, batches, Delivery::Chained).await.pop().unwrap_or_else(|| Err(unanswered()))
+    pub async fn produce_chain(&self, place: PartitionLeader<'_>, batches: Vec<Bytes>) -> Result<i64> {
+        self.submit(place, batches, Delivery::Chained).await.pop().unwrap_or_else(|| Err(no_response()))
     }
 
-    async fn submit(&self, place: Place<'_>, batches: Vec<Bytes>, delivery: Delivery) -> Vec<Result<i64>> {
+    async fn submit(
+        &self,
+        place: PartitionLeader<'_>,
+        batches: Vec<Bytes>,
+        delivery: Delivery,
+    ) -> Vec<Result<i64>> {
         let (answer, answered) = oneshot::channel();
         let job = Job { topic: place.topic.to_owned(), index: place.index, batches, answer };
         let start = || {
@@ -131,11 +136,11 @@ impl Link {
             queue
         };
         let _ = self.queues.lock().entry((place.leader, delivery)).or_insert_with(start).send(job);
-        answered.await.unwrap_or_else(|_| vec![Err(unanswered())])
+        answered.await.unwrap_or_else(|_| vec![Err(no_response())])
     }
 }
 
-fn unanswered() -> Error {
+fn no_response() -> Error {
     Error::Missing("response from the source".to_owned())
 }
 
@@ -150,7 +155,7 @@ pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Byte
         |(name, data)| TopicProduceData::default().with_name(topic_name(name)).with_partition_data(data);
     ProduceRequest::default()
         .with_acks(-1)
-        .with_timeout_ms(ask::change_timeout_ms())
+        .with_timeout_ms(requests::change_timeout_ms())
         .with_topic_data(topics.into_iter().map(topic).collect())
 }
 

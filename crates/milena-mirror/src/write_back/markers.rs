@@ -3,7 +3,7 @@
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};
 
-use super::{Kind, Piece, batches::runs};
+use super::{LogSlice, RunKind, batches::runs};
 
 /// Maximum decompressed size of a control batch, in bytes.
 const MAX_CONTROL_BYTES: usize = 64 << 10;
@@ -31,13 +31,13 @@ pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
 /// Returns the first offset at which a source marker contradicts the local log. That is the case if the local
 /// log has a record there that was not aborted, or a marker of the same producer with the opposite outcome.
 #[must_use]
-pub fn first_conflicting_marker(ours: Piece<'_>, theirs: &[u8]) -> Option<i64> {
+pub fn first_conflicting_marker(ours: LogSlice<'_>, theirs: &[u8]) -> Option<i64> {
     let conflicts = |marker: &Batch<'_>| {
         let offset = marker.header.base_offset;
         let Some(Ok(run)) = runs(ours, offset).next() else { return false };
         let has_other_outcome = run.batch.header.producer_id == marker.header.producer_id
             && is_commit_marker(&run.batch).zip(is_commit_marker(marker)).is_some_and(|(a, b)| a != b);
-        run.offsets.start == offset && (run.kind == Kind::Visible || has_other_outcome)
+        run.offsets.start == offset && (run.kind == RunKind::Visible || has_other_outcome)
     };
     let mut markers = Batches::new(theirs).flatten().filter(|batch| batch.header.is_control());
     markers.find(conflicts).map(|marker| marker.header.base_offset)

@@ -12,8 +12,9 @@ use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error};
 use milena_control::cluster::Topic;
 use milena_crds::mirror::Phase;
-use milena_mirror::way_back::{
-    Likeness, Outgoing, Piece, SourceLog, Step, compare_records, first_conflicting_marker, is_commit_marker,
+use milena_mirror::write_back::{
+    LogMatch, LogSlice, Outgoing, SourceLog, Step, compare_records, first_conflicting_marker,
+    is_commit_marker,
 };
 use milena_records::Batches;
 use milena_replicas::{Partition, Waiter};
@@ -25,18 +26,18 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    carried::{Reserved, first_open_offset},
-    link::{Link, SHARED_FOR},
+    carried::{ReservedOffsets, first_open_offset},
+    link::{METADATA_CACHE_TIME, WriteBackLink},
     transaction::Aborter,
 };
-use crate::topics::logs::{Log, Place};
+use crate::topics::logs::{Log, PartitionLeader};
 
 /// Maximum number of bytes read from the local log per step, unless the first batch is larger.
 const STEP_BYTES: usize = 128 << 10;
 /// Number of offsets before the source's end that are compared with the local log.
 const COMPARED_OFFSETS: i64 = 16;
 /// Interval between checks of an idle partition's end offset at the source, where another client may write.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Bounds of the exponential backoff after a failure.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -50,11 +51,11 @@ const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The write-back status of a partition.
 #[derive(Clone)]
-pub struct Standing {
+pub struct WriterStatus {
     /// The source's log end offset, or `None` until it is known.
     pub end: Option<i64>,
     /// The last time at which the source had all records below the local last stable offset.
-    pub in_step: Instant,
+    pub in_sync_at: Instant,
     /// The failback round in which the source has all records and no more can be written.
     pub ready_in: Option<i64>,
     /// The reason why write-back makes no progress.
@@ -62,20 +63,20 @@ pub struct Standing {
 }
 
 /// Why a writer stops.
-pub enum Stop {
+pub enum WriterError {
     /// A request failed. A retry may succeed, for example after an election at the source.
     Failed(Error),
     /// The writer is waiting for something. The reason is reported if it persists.
     Waits(String),
     /// Offsets cannot be preserved. The reason is reported at once, and the writer checks again periodically.
-    Unkept(String),
+    OutOfSync(String),
     /// A batch got a different offset at the source.
     Misplaced { wanted: i64, got: i64 },
 }
 
-impl From<Error> for Stop {
-    fn from(error: Error) -> Stop {
-        Stop::Failed(error)
+impl From<Error> for WriterError {
+    fn from(error: Error) -> WriterError {
+        WriterError::Failed(error)
     }
 }
 
@@ -83,35 +84,35 @@ impl From<Error> for Stop {
 pub struct Writer {
     /// The replica that is written back.
     pub replica: Arc<Partition>,
-    link: Arc<Link>,
+    link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
     /// The offset at which a batch should have been at the source, if another client wrote first. Otherwise
     /// `i64::MAX`.
-    ours_up_to: AtomicI64,
-    standing: Mutex<Standing>,
+    conflict_offset: AtomicI64,
+    status: Mutex<WriterStatus>,
 }
 
 /// The state that a writer keeps until something fails.
 struct Session<'a> {
     source: &'a Cluster,
-    place: Place<'a>,
+    place: PartitionLeader<'a>,
     known: SourceLog,
     aborter: Option<Aborter>,
 }
 
 impl Writer {
     /// Creates a writer that has not contacted the source yet.
-    pub fn new(link: Arc<Link>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
-        let standing =
-            Mutex::new(Standing { end: None, in_step: Instant::now(), ready_in: None, trouble: None });
+    pub fn new(link: Arc<WriteBackLink>, topic: Arc<Topic>, replica: Arc<Partition>) -> Writer {
+        let status =
+            Mutex::new(WriterStatus { end: None, in_sync_at: Instant::now(), ready_in: None, trouble: None });
         Writer {
             epoch: replica.state().leader_epoch,
-            ours_up_to: AtomicI64::new(i64::MAX),
+            conflict_offset: AtomicI64::new(i64::MAX),
             replica,
             link,
             topic,
-            standing,
+            status,
         }
     }
 
@@ -123,8 +124,8 @@ impl Writer {
     }
 
     /// Returns the current status.
-    pub fn standing(&self) -> Standing {
-        self.standing.lock().clone()
+    pub fn status(&self) -> WriterStatus {
+        self.status.lock().clone()
     }
 
     /// Writes records back until the task is aborted.
@@ -133,44 +134,46 @@ impl Writer {
         loop {
             let Err(stop) = self.write(&mut pause).await;
             let trouble = match stop {
-                Stop::Failed(error) => {
+                WriterError::Failed(error) => {
                     debug!(partition = self.replica.name(), %error, "write-back failed; retrying");
                     (pause == LONGEST_PAUSE).then(|| error.to_string())
                 }
-                Stop::Waits(why) => (pause == LONGEST_PAUSE).then_some(why),
-                Stop::Unkept(why) => Some(why),
-                Stop::Misplaced { wanted, got } => {
+                WriterError::Waits(why) => (pause == LONGEST_PAUSE).then_some(why),
+                WriterError::OutOfSync(why) => Some(why),
+                WriterError::Misplaced { wanted, got } => {
                     debug!(
                         partition = self.replica.name(),
                         wanted, got, "a batch got an unexpected offset at the source"
                     );
-                    self.ours_up_to.store(wanted, Ordering::Relaxed);
-                    Some(not_ours(got))
+                    self.conflict_offset.store(wanted, Ordering::Relaxed);
+                    Some(foreign_records_message(got))
                 }
             };
-            let standing = self.standing();
-            *self.standing.lock() =
-                Standing { ready_in: None, trouble: trouble.or(standing.trouble), ..standing };
+            let status = self.status();
+            *self.status.lock() =
+                WriterStatus { ready_in: None, trouble: trouble.or(status.trouble), ..status };
             sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
-    async fn write(&self, pause: &mut Duration) -> Result<std::convert::Infallible, Stop> {
+    async fn write(&self, pause: &mut Duration) -> Result<std::convert::Infallible, WriterError> {
         let (mirror, name) = (&self.link.mirror, &*self.topic.name);
         let source = mirror.source().await?;
-        let listing = self.link.listing(&source, SHARED_FOR).await?;
+        let listing = self.link.listing(&source, METADATA_CACHE_TIME).await?;
         let listed = listing
             .origin_of(&self.topic)
             .ok_or_else(|| Error::Missing(format!("mirrored topic {name} at the source")))?;
-        let Log::There(_, place) = Log::there(&source, name, listed, self.replica.index)? else {
+        let Log::Source(_, place) = Log::at_source(&source, name, listed, self.replica.index)? else {
             return Err(Error::Missing(format!("topic {name}")).into());
         };
-        if self.link.is_circle(&source, name).await? {
-            return Err(Stop::Unkept("the source mirrors this topic from this cluster with its own KafkaMirror".to_owned()));
+        if self.link.is_loop(&source, name).await? {
+            return Err(WriterError::OutOfSync(
+                "the source mirrors this topic from this cluster with its own KafkaMirror".to_owned(),
+            ));
         }
         let mut session = Session { source: &source, place, known: SourceLog::default(), aborter: None };
-        self.look(&mut session).await?;
+        self.refresh_source_end(&mut session).await?;
         self.end_open_transactions(&mut session).await?;
         let (waiter, mut plans) = (Arc::<Waiter>::default(), mirror.plan_changes());
         loop {
@@ -178,40 +181,40 @@ impl Writer {
             let has_written = self.step(&mut session).await?;
             *pause = SHORTEST_PAUSE;
             let (plan, end) = (plans.borrow_and_update().clone(), session.known.end());
-            let standing = Standing { end: Some(end), trouble: None, ..self.standing() };
-            *self.standing.lock() = standing.clone();
+            let status = WriterStatus { end: Some(end), trouble: None, ..self.status() };
+            *self.status.lock() = status.clone();
             if has_written {
                 continue;
             }
-            let waits = plan.phase == Phase::Returning && standing.ready_in != Some(plan.round);
+            let waits = plan.phase == Phase::Returning && status.ready_in != Some(plan.round);
             if waits && self.replica.held_end() == Some(end) {
-                self.look(&mut session).await?;
-                self.standing.lock().ready_in = Some(plan.round).filter(|_| session.known.end() == end);
+                self.refresh_source_end(&mut session).await?;
+                self.status.lock().ready_in = Some(plan.round).filter(|_| session.known.end() == end);
                 continue;
             }
             tokio::select! {
                 () = waiter.woken() => {}
                 Ok(()) = plans.changed() => {}
                 () = sleep(HELD_PAUSE), if waits => {}
-                () = sleep(LOOK_INTERVAL) => {
+                () = sleep(IDLE_CHECK_INTERVAL) => {
                     // A topic that was re-created at the source is a different topic.
-                    if self.link.listing(&source, LOOK_INTERVAL).await?.origin_of(&self.topic).is_none() {
+                    if self.link.listing(&source, IDLE_CHECK_INTERVAL).await?.origin_of(&self.topic).is_none() {
                         return Err(Error::Missing(format!("mirrored topic {name} at the source")).into());
                     }
-                    self.look(&mut session).await?;
+                    self.refresh_source_end(&mut session).await?;
                 }
             }
             // There was nothing to write until now, so the source was in sync.
             session.known.note_end(session.known.end());
-            self.standing.lock().in_step = Instant::now();
+            self.status.lock().in_sync_at = Instant::now();
         }
     }
 
     /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take
     /// offsets that local records need.
-    async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), Stop> {
+    async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), WriterError> {
         let (source, place) = (session.source, session.place);
-        let mut reserved = Reserved::around(&self.replica, session.known.end()).await?;
+        let mut reserved = ReservedOffsets::around(&self.replica, session.known.end()).await?;
         if let Some(reserved) = &mut reserved {
             reserved.end_at_source(&self.replica, source, place).await?;
         }
@@ -219,33 +222,33 @@ impl Writer {
             // A former leader may have left its own transaction open.
             session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
             if let Some(offset) = first_open_offset(source, place).await? {
-                return Err(Stop::Waits(format!(
+                return Err(WriterError::Waits(format!(
                     "the transaction that begins at offset {offset} is still open at the source. Writing resumes when it \
                      ends or times out there"
                 )));
             }
         }
-        self.look(session).await?;
+        self.refresh_source_end(session).await?;
         match &reserved {
-            Some(reserved) => reserved.check_outcomes(Log::There(source, place)).await,
+            Some(reserved) => reserved.check_outcomes(Log::Source(source, place)).await,
             None => Ok(()),
         }
     }
 
     /// Checks that the source's last batches match the local log. If the source has abort markers beyond the
     /// end of the local log, the local log skips their offsets.
-    async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), Stop> {
+    async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), WriterError> {
         let reader = self.replica.reader();
         let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
         if own_end < from {
-            return Err(Stop::Unkept(not_ours(end)));
+            return Err(WriterError::OutOfSync(foreign_records_message(end)));
         }
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        Log::Own(&self.replica)
+        Log::Local(&self.replica)
             .read(from..end.min(own_end), &mut |batch| ours.extend_from_slice(batch))
             .await?;
         source.read(from..end, &mut |batch| theirs.extend_from_slice(batch)).await?;
-        let open = self.replica.active_producers().map_err(|error| Stop::Waits(error.to_string()))?;
+        let open = self.replica.active_producers().map_err(|error| WriterError::Waits(error.to_string()))?;
         let is_open =
             |id| open.iter().any(|one| one.producer_id == id && one.current_txn_first_offset.is_some());
         let late_aborts = Batches::new(&theirs).flatten().filter(|batch| {
@@ -254,53 +257,56 @@ impl Writer {
                 && !is_open(batch.header.producer_id)
         });
         if late_aborts.count() < (own_end..end).count()
-            || compare_records(&ours, &theirs) == Likeness::Different
+            || compare_records(&ours, &theirs) == LogMatch::Different
         {
-            return Err(Stop::Unkept(not_ours(end)));
+            return Err(WriterError::OutOfSync(foreign_records_message(end)));
         }
-        let aborted =
-            block_in_place(|| reader.aborted(from, end)).map_err(|error| Stop::Unkept(error.to_string()))?;
+        let aborted = block_in_place(|| reader.aborted(from, end))
+            .map_err(|error| WriterError::OutOfSync(error.to_string()))?;
         let aborted: Vec<_> =
             aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
         if let Some(offset) =
-            first_conflicting_marker(Piece { batches: &ours, aborted: &aborted, end }, &theirs)
+            first_conflicting_marker(LogSlice { batches: &ours, aborted: &aborted, end }, &theirs)
         {
-            return Err(Stop::Unkept(not_ours(offset + 1)));
+            return Err(WriterError::OutOfSync(foreign_records_message(offset + 1)));
         }
         for offset in own_end..end {
             let skipped = self.replica.skip_offset(self.epoch, offset);
-            skipped
-                .map_err(|error| Stop::Waits(format!("cannot skip offset {offset} in the local log: {error}")))?;
+            skipped.map_err(|error| {
+                WriterError::Waits(format!("cannot skip offset {offset} in the local log: {error}"))
+            })?;
         }
         Ok(())
     }
 
     /// Reads the source's end offset. If this writer did not write the last records, they must match the
     /// local log.
-    async fn look(&self, session: &mut Session<'_>) -> Result<(), Stop> {
-        let theirs = Log::There(session.source, session.place);
+    async fn refresh_source_end(&self, session: &mut Session<'_>) -> Result<(), WriterError> {
+        let theirs = Log::Source(session.source, session.place);
         let end = theirs.end().await?;
         if end != session.known.end() {
-            if end > self.ours_up_to.load(Ordering::Relaxed) {
-                return Err(Stop::Unkept(not_ours(end)));
+            if end > self.conflict_offset.load(Ordering::Relaxed) {
+                return Err(WriterError::OutOfSync(foreign_records_message(end)));
             }
             self.compare_tail(theirs, end).await?;
         }
-        self.ours_up_to.store(i64::MAX, Ordering::Relaxed);
+        self.conflict_offset.store(i64::MAX, Ordering::Relaxed);
         session.known.note_end(end);
-        self.standing.lock().end = Some(end);
+        self.status.lock().end = Some(end);
         Ok(())
     }
 
     /// Runs the next step. Returns false if the source has all records below the last stable offset.
-    async fn step(&self, session: &mut Session<'_>) -> Result<bool, Stop> {
+    async fn step(&self, session: &mut Session<'_>) -> Result<bool, WriterError> {
         let (reader, from) = (self.replica.reader(), session.known.end());
         let end = reader.last_stable_offset(self.replica.high_watermark());
         if from >= end || !self.replica.is_leader() {
             return Ok(false);
         }
         if from < reader.log_start_offset() {
-            return Err(Stop::Unkept(format!("offset {from} was deleted in this cluster before it was written back")));
+            return Err(WriterError::OutOfSync(format!(
+                "offset {from} was deleted in this cluster before it was written back"
+            )));
         }
         let _permit = self.link.steps.acquire().await;
         let next = block_in_place(|| {
@@ -311,13 +317,13 @@ impl Writer {
                 aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
             session
                 .known
-                .next_step(Piece { batches: &batches, aborted: &aborted, end })
+                .next_step(LogSlice { batches: &batches, aborted: &aborted, end })
                 .map_err(|error| error.to_string())
         });
-        match next.map_err(Stop::Unkept)? {
+        match next.map_err(WriterError::OutOfSync)? {
             None => return Ok(false),
             Some(Step::LookBack(first)) => {
-                let (theirs, known) = (Log::There(session.source, session.place), &mut session.known);
+                let (theirs, known) = (Log::Source(session.source, session.place), &mut session.known);
                 theirs.read(first..from, &mut |batch| known.note_batches(from, batch)).await?;
                 known.note_batches(first, &[]);
             }
@@ -326,12 +332,12 @@ impl Writer {
             Some(Step::Abort { batches, marker }) => self.abort(session, batches, marker).await?,
         }
         if session.known.end() >= end {
-            self.standing.lock().in_step = Instant::now();
+            self.status.lock().in_sync_at = Instant::now();
         }
         Ok(true)
     }
 
-    async fn produce(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), Stop> {
+    async fn produce(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), WriterError> {
         use ResponseError::{
             DuplicateSequenceNumber, InvalidProducerEpoch, OutOfOrderSequenceNumber, UnknownProducerId,
         };
@@ -342,11 +348,11 @@ impl Writer {
                 [OutOfOrderSequenceNumber, DuplicateSequenceNumber, UnknownProducerId, InvalidProducerEpoch];
             match offset {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
-                Ok(got) => return Err(Stop::Misplaced { wanted: batch.offset(), got }),
+                Ok(got) => return Err(WriterError::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
                     // Another leader's writes become visible once the source has committed them.
                     sleep(SHORTEST_PAUSE).await;
-                    self.look(session).await?;
+                    self.refresh_source_end(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
                         return Err(error.into());
                     }
@@ -358,16 +364,20 @@ impl Writer {
         Ok(())
     }
 
-    async fn produce_chain(&self, session: &mut Session<'_>, batches: &[Outgoing]) -> Result<(), Stop> {
+    async fn produce_chain(
+        &self,
+        session: &mut Session<'_>,
+        batches: &[Outgoing],
+    ) -> Result<(), WriterError> {
         let Some(wanted) = batches.last().map(Outgoing::offset) else { return Ok(()) };
         match self.link.produce_chain(session.place, batches.iter().map(Outgoing::to_bytes).collect()).await {
             Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
-            Ok(got) => return Err(Stop::Misplaced { wanted, got }),
+            Ok(got) => return Err(WriterError::Misplaced { wanted, got }),
             Err(error) => {
                 // The next step sends the first missing batch alone, and so learns why the source rejects it.
                 debug!(partition = self.replica.name(), %error, "the source did not accept all batches of a step");
                 sleep(SHORTEST_PAUSE).await;
-                self.look(session).await?;
+                self.refresh_source_end(session).await?;
             }
         }
         Ok(())
@@ -378,37 +388,37 @@ impl Writer {
         session: &mut Session<'_>,
         batches: Vec<Outgoing>,
         marker: i64,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), WriterError> {
         let (source, place) = (session.source, session.place);
         let Some(aborter) = &mut session.aborter else {
             session.aborter = Some(Aborter::begin(source, &self.link.mirror.name, place).await?);
-            return self.look(session).await;
+            return self.refresh_source_end(session).await;
         };
         aborter.add_partition(source, place).await?;
         for batch in batches {
             let (wanted, got) = (batch.offset(), aborter.produce(source, place, batch).await?);
             if got != wanted {
                 aborter.abort(source).await?;
-                return Err(Stop::Misplaced { wanted, got });
+                return Err(WriterError::Misplaced { wanted, got });
             }
         }
         aborter.abort(source).await?;
         let begun = Instant::now();
         while begun.elapsed() < MARKER_TIMEOUT {
-            match Log::There(source, place).end().await? - marker {
+            match Log::Source(source, place).end().await? - marker {
                 ..=0 => sleep(MARKER_PAUSE).await,
                 1 => {
                     session.known.note_marker(marker);
                     return Ok(());
                 }
-                _ => return self.look(session).await,
+                _ => return self.refresh_source_end(session).await,
             }
         }
         Err(Error::Missing("marker of an aborted transaction".to_owned()).into())
     }
 }
 
-pub fn not_ours(end: i64) -> String {
+pub fn foreign_records_message(end: i64) -> String {
     format!(
         "the source has records before offset {end} that did not come from this cluster. Delete the topic at the source to \
          have it written again, or exclude it from spec.topics"

@@ -16,7 +16,7 @@
 //! the partition's transactional id.
 
 mod batches;
-mod likeness;
+mod compare;
 mod markers;
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,10 @@ use std::{collections::BTreeSet, ops::Range};
 use milena_records::{Batch, BatchHeader, Batches, RecordsError, increment_sequence};
 
 pub use batches::{Outgoing, Producer};
-pub use likeness::{Likeness, compare_records};
+pub use compare::{LogMatch, compare_records};
 pub use markers::{first_conflicting_marker, is_commit_marker, placeholder_in};
+
+pub use crate::deprecated::write_back::*;
 
 /// Base of the mirror's own producer ids. An id is this value plus the offset of the producer's first record.
 const OWN_PRODUCERS: i64 = 0x7ffe << 48;
@@ -43,7 +45,7 @@ const MAX_HOLE: i64 = 1000;
 
 /// Local records below the last stable offset, starting with the batch that contains the source's end offset.
 #[derive(Clone, Copy, Debug)]
-pub struct Piece<'a> {
+pub struct LogSlice<'a> {
     /// Complete batches.
     pub batches: &'a [u8],
     /// The producer id and offset range of each aborted transaction in the batches, excluding its marker.
@@ -73,7 +75,7 @@ pub enum Step {
 
 /// Why write-back cannot preserve offsets at the source.
 #[derive(Debug, thiserror::Error)]
-pub enum Unkept {
+pub enum WriteBackError {
     /// Compaction removed too many consecutive offsets.
     #[error("compaction removed offsets {} to {} in this cluster before they were written back", .0.start, .0.end - 1)]
     Compacted(Range<i64>),
@@ -154,13 +156,13 @@ impl SourceLog {
     ///
     /// # Errors
     /// Fails if the following offsets cannot be preserved.
-    pub fn next_step(&self, piece: Piece<'_>) -> Result<Option<Step>, Unkept> {
+    pub fn next_step(&self, piece: LogSlice<'_>) -> Result<Option<Step>, WriteBackError> {
         if self.end >= piece.end {
             return Ok(None);
         }
         let mut runs = batches::runs(piece, self.end).peekable();
         let next = match runs.peek() {
-            Some(Err(_)) => return runs.next().transpose().map(|_| None).map_err(Unkept::from),
+            Some(Err(_)) => return runs.next().transpose().map(|_| None).map_err(WriteBackError::from),
             Some(Ok(run)) => run.offsets.start,
             // Only empty batches were read. More records may follow them.
             None => {
@@ -168,7 +170,7 @@ impl SourceLog {
             }
         };
         if next - self.end > MAX_HOLE {
-            return Err(Unkept::Compacted(self.end..next));
+            return Err(WriteBackError::Compacted(self.end..next));
         }
         let mut at = self.end;
         let mut touching = runs.map_while(Result::ok).take_while(|run| {
@@ -178,18 +180,20 @@ impl SourceLog {
         });
         match touching.next() {
             None => Ok(Some(Step::Abort { batches: Vec::new(), marker: self.end })),
-            Some(first) if first.kind == Kind::Visible => self.produce([first].into_iter().chain(touching)),
+            Some(first) if first.kind == RunKind::Visible => {
+                self.produce([first].into_iter().chain(touching))
+            }
             Some(first) => self.abort([first].into_iter().chain(touching)),
         }
     }
 
-    fn produce<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, Unkept> {
+    fn produce<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, WriteBackError> {
         let (mut batches, mut own) = (Vec::<Outgoing>::new(), self.own);
         let (mut expected, mut is_one_sequence) = (self.expected, true);
         // After an interruption the first batch is sent alone, so that the source reports the reason for a
         // rejection.
         let most = if self.expected.is_some() { MAX_BATCHES } else { 1 };
-        for run in runs.take_while(|run| run.kind == Kind::Visible).take(most) {
+        for run in runs.take_while(|run| run.kind == RunKind::Visible).take(most) {
             let producer = self.original_producer(&run);
             let producer = match producer.map_or_else(|| self.own_producer(own, run.offsets.start), Ok) {
                 Ok(producer) => producer,
@@ -214,11 +218,11 @@ impl SourceLog {
         Ok(Some(if is_ordered { Step::Produce(batches) } else { Step::Chain(batches) }))
     }
 
-    fn abort<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, Unkept> {
+    fn abort<'a>(&self, runs: impl Iterator<Item = Run<'a>>) -> Result<Option<Step>, WriteBackError> {
         let (mut aborted, mut marker) = (Vec::new(), self.end);
-        for run in runs.take_while(|run| run.kind != Kind::Visible).take(MAX_IN_FLIGHT) {
+        for run in runs.take_while(|run| run.kind != RunKind::Visible).take(MAX_IN_FLIGHT) {
             marker = run.offsets.end - 1;
-            if run.kind == Kind::Marker {
+            if run.kind == RunKind::Marker {
                 break;
             }
             aborted.push(run);
@@ -263,11 +267,11 @@ impl SourceLog {
 struct Run<'a> {
     batch: Batch<'a>,
     offsets: Range<i64>,
-    kind: Kind,
+    kind: RunKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum RunKind {
     Visible,
     Aborted,
     Marker,

@@ -14,7 +14,7 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Error, Kafka, Result, Topics};
 use milena_control::ConfigChanges;
-use milena_mirror::topics::{Listing, settings::SourceSettings};
+use milena_mirror::topics::{Listing, configs::SourceConfigs};
 
 /// A read-only topic config through which Milena reports the id of the cluster that it syncs the topic with.
 pub const PEER_SETTING: &str = "milena.mirror.source";
@@ -67,11 +67,11 @@ pub fn metadata_of<'a>(names: impl IntoIterator<Item = &'a str>, may_create: boo
 }
 
 /// Returns each topic's configs, or the error for that topic. If `key` is set, only that config is requested.
-pub async fn describe_settings(
+pub async fn describe_configs(
     source: &Cluster,
     names: &[&str],
     key: Option<&'static str>,
-) -> Result<BTreeMap<String, Result<SourceSettings>>> {
+) -> Result<BTreeMap<String, Result<SourceConfigs>>> {
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -92,29 +92,29 @@ pub async fn describe_settings(
     };
     let described = results.into_iter().map(|result| {
         let checked = check(result.error_code, result.error_message.as_deref(), &result.resource_name);
-        (result.resource_name.to_string(), checked.map(|()| SourceSettings::of(&result.configs)))
+        (result.resource_name.to_string(), checked.map(|()| SourceConfigs::of(&result.configs)))
     });
     Ok(described.collect())
 }
 
 /// Returns the configs of one topic.
-pub async fn settings_of(source: &Cluster, name: &str) -> Result<SourceSettings> {
-    only(describe_settings(source, &[name], None).await?.into_values())?
+pub async fn configs_of(source: &Cluster, name: &str) -> Result<SourceConfigs> {
+    only(describe_configs(source, &[name], None).await?.into_values())?
 }
 
 /// Returns whether the source is a Milena cluster that syncs the topic with this cluster. Mirroring it would
 /// create a loop.
-pub async fn mirrors_us(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
-    let told = describe_settings(source, &[name], Some(PEER_SETTING)).await?;
+pub async fn mirrors_this_cluster(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
+    let told = describe_configs(source, &[name], Some(PEER_SETTING)).await?;
     let mut peers = told.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
     Ok(peers.any(|peer| peer.value.contains(our_id)))
 }
 
 /// Changes a topic's configs. `now` holds its current configs.
-pub async fn alter_settings(
+pub async fn alter_configs(
     source: &Cluster,
     name: &str,
-    (now, changes): (&SourceSettings, &ConfigChanges),
+    (now, changes): (&SourceConfigs, &ConfigChanges),
     validate_only: bool,
 ) -> Result<()> {
     let controller = source.controller().await?;

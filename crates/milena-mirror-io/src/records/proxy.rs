@@ -33,9 +33,10 @@ use tokio::{
 
 use super::{
     Mirror,
-    link::Link,
-    slot::{LogOf, Slot},
-    steady_ms, topic_name,
+    link::FetchLink,
+    monotonic_ms,
+    slot::{ReplicaLog, Slot},
+    topic_name,
 };
 use crate::Mirrors;
 
@@ -46,13 +47,13 @@ const PRODUCE_VERSIONS: (i16, i16) = (8, 11);
 const WITH_ZSTD: i16 = 7;
 /// Maximum lag in seconds at which batches are proxied. With more lag, a batch would not be fetched back in
 /// time, and the client would resend it.
-const NEAR_SECONDS: i64 = 10;
+const MAX_LAG_SECONDS: i64 = 10;
 /// Interval between checks whether a proxied batch can still be fetched back.
-const STILL_COMING: Duration = Duration::from_millis(100);
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A producer's batch for one partition.
 #[derive(Clone)]
-pub struct Outgoing {
+pub struct ProxiedBatch {
     /// The batch's position in the request.
     pub place: usize,
     /// The partition.
@@ -64,7 +65,7 @@ pub struct Outgoing {
 }
 
 /// The parameters of a Produce request, which apply to all its batches.
-pub struct Terms<'a> {
+pub struct ProduceParams<'a> {
     /// The transactional id, or an empty string.
     pub transactional_id: &'a str,
     /// The client's version of Produce.
@@ -77,7 +78,7 @@ pub struct Terms<'a> {
 #[derive(Clone)]
 pub enum Admission {
     /// Send it on this route.
-    Go(Passage),
+    Go(ProxyRoute),
     /// Hold it until the cutover round ends or the request times out.
     Hold,
     /// Retry shortly. The text gives the reason.
@@ -88,49 +89,50 @@ pub enum Admission {
 
 /// The route of a batch to its leader at the source.
 #[derive(Clone)]
-pub struct Passage {
+pub struct ProxyRoute {
     mirror: Arc<Mirror>,
     slot: Arc<Slot>,
-    link: Arc<Link>,
+    link: Arc<FetchLink>,
 }
 
-impl Passage {
+impl ProxyRoute {
     /// Returns whether both routes lead to the same source broker, so that their batches can share a request.
-    pub fn goes_with(&self, other: &Passage) -> bool {
+    pub fn has_same_leader(&self, other: &ProxyRoute) -> bool {
         Arc::ptr_eq(&self.link, &other.link)
     }
 }
 
 /// The task that awaits a proxied request. It yields each batch's result, with the batch's position in the
 /// client's request.
-pub type Passed = JoinHandle<Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)>>;
+pub type ProxiedProduce = JoinHandle<Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)>>;
 
 /// Proxies one client's Produce requests to the source.
 #[derive(Default)]
-pub struct Relay {
-    connections: Vec<(Arc<Link>, Connection)>,
+pub struct ProduceProxy {
+    connections: Vec<(Arc<FetchLink>, Connection)>,
     /// A reference count. Each proxied request holds a clone until it completes.
-    under_way: Arc<()>,
+    in_flight: Arc<()>,
 }
 
-impl Relay {
+impl ProduceProxy {
     fn is_idle(&self) -> bool {
-        Arc::strong_count(&self.under_way) == 1
+        Arc::strong_count(&self.in_flight) == 1
     }
 
     /// Decides whether a batch for a mirrored partition can be proxied now.
-    pub fn admit(&self, mirrors: &Mirrors, batch: &Outgoing, terms: &Terms<'_>) -> Admission {
-        let Outgoing { replica, header, .. } = batch;
+    pub fn admit(&self, mirrors: &Mirrors, batch: &ProxiedBatch, terms: &ProduceParams<'_>) -> Admission {
+        let ProxiedBatch { replica, header, .. } = batch;
         let refuse =
             |code, message: String| Admission::Refuse(PartitionError::new(replica.index, code, message));
         let Some(name) = replica.state().mirror.clone() else { return Admission::Hold };
         let Some(mirror) = mirrors.get(&name) else {
             return Admission::Wait(
-                format!("the partition belongs to KafkaMirror {name}, which is not running on this broker").into(),
+                format!("the partition belongs to KafkaMirror {name}, which is not running on this broker")
+                    .into(),
             );
         };
         let plan = mirror.plan();
-        if !passes_on(plan.phase) {
+        if !is_proxying(plan.phase) {
             return Admission::Hold;
         }
         if header.is_transactional() && !plan.transactional_ids.matches(terms.transactional_id) {
@@ -147,7 +149,7 @@ impl Relay {
         let Some(slot) = mirror.records.slots.read().get(&replica.key()).cloned() else {
             return Admission::Wait("the partition is not being mirrored yet".into());
         };
-        let link = match way_of(&slot) {
+        let link = match link_for_proxying(&slot) {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
@@ -164,7 +166,7 @@ impl Relay {
                 return refuse(ResponseError::NotEnoughReplicas, message.to_owned());
             }
         }
-        Admission::Go(Passage { mirror, slot, link })
+        Admission::Go(ProxyRoute { mirror, slot, link })
     }
 
     /// Sends batches to the source in one request, after all of this client's earlier requests to that
@@ -174,10 +176,10 @@ impl Relay {
     /// Nothing was sent. The error says how to handle the batches instead.
     pub async fn send(
         &mut self,
-        batches: Vec<(Outgoing, Passage)>,
-        terms: &Terms<'_>,
-    ) -> Result<Passed, Admission> {
-        let Some((first, Passage { mirror, link, .. })) = batches.first() else {
+        batches: Vec<(ProxiedBatch, ProxyRoute)>,
+        terms: &ProduceParams<'_>,
+    ) -> Result<ProxiedProduce, Admission> {
+        let Some((first, ProxyRoute { mirror, link, .. })) = batches.first() else {
             return Err(Admission::Hold);
         };
         let connection = self.connection(link).await?;
@@ -188,20 +190,20 @@ impl Relay {
                 (ResponseError::UnsupportedCompressionType, "the mirror's source does not support zstd");
             return Err(Admission::Refuse(PartitionError::new(first.replica.index, code, message)));
         }
-        let unanswered = Unanswered::count(mirror).ok_or(Admission::Hold)?;
+        let in_flight = InFlightGuard::count(mirror).ok_or(Admission::Hold)?;
         let request = request(&batches, terms);
         let bytes: usize = batches.iter().map(|(batch, _)| batch.records.len()).sum();
         let counter = mirror.node.metrics.mirrors.passed_on_bytes(&mirror.name);
         let batches =
-            batches.into_iter().map(|(batch, passage)| Expected::new(batch, passage.slot)).collect();
+            batches.into_iter().map(|(batch, passage)| InFlightBatch::new(batch, passage.slot)).collect();
         let pending = connection.send(&request, newest).await;
         let pending = pending.map_err(|error| Admission::Wait(error.to_string().into()))?;
         counter.inc_by(u64::try_from(bytes).unwrap_or(0));
         // Spawn a task, because a cutover waits for the source's response even if the client disconnects.
-        Ok(tokio::spawn(come_back(pending, unanswered, batches, terms.deadline, self.under_way.clone())))
+        Ok(tokio::spawn(await_mirrored(pending, in_flight, batches, terms.deadline, self.in_flight.clone())))
     }
 
-    async fn connection(&mut self, link: &Arc<Link>) -> Result<Connection, Admission> {
+    async fn connection(&mut self, link: &Arc<FetchLink>) -> Result<Connection, Admission> {
         if self.is_idle() {
             self.connections.retain(|(_, connection)| !connection.is_closed());
         }
@@ -221,33 +223,33 @@ impl Relay {
     }
 }
 
-fn passes_on(phase: Phase) -> bool {
+fn is_proxying(phase: Phase) -> bool {
     matches!(phase, Phase::Following | Phase::Draining)
 }
 
 /// Returns the link of a partition that follows the source with little lag.
-fn way_of(slot: &Slot) -> Result<Arc<Link>, Admission> {
+fn link_for_proxying(slot: &Slot) -> Result<Arc<FetchLink>, Admission> {
     let status = slot.status.lock();
-    if let Some(route) = status.sure_route() {
-        if !status.lag.is_within(NEAR_SECONDS, route.link.heard_at(), steady_ms()) {
+    if let Some(route) = status.verified_route() {
+        if !status.lag.is_within(MAX_LAG_SECONDS, route.link.last_response_at(), monotonic_ms()) {
             return Err(Admission::Wait("the partition is too far behind the mirror's source".into()));
         }
         return Ok(route.link.clone());
     }
     Err(match status.loss.as_ref().or(status.fault.as_ref()) {
         None => Admission::Wait("the partition is not being mirrored yet".into()),
-        Some(fault) if fault.may_pass() => Admission::Wait(fault.words().1.into()),
+        Some(fault) if fault.is_transient() => Admission::Wait(fault.reason_and_message().1.into()),
         Some(fault) => Admission::Refuse(PartitionError::new(
             slot.replica.index,
             ResponseError::NotEnoughReplicas,
-            fault.words().1,
+            fault.reason_and_message().1,
         )),
     })
 }
 
 /// Builds the request. It always uses `acks=all`, so that the source's end offset, which a cutover relies on,
 /// covers every acknowledged batch.
-fn request(batches: &[(Outgoing, Passage)], terms: &Terms<'_>) -> ProduceRequest {
+fn request(batches: &[(ProxiedBatch, ProxyRoute)], terms: &ProduceParams<'_>) -> ProduceRequest {
     let mut topics = BTreeMap::<&str, Vec<_>>::new();
     for (batch, _) in batches {
         let data = PartitionProduceData::default().with_index(batch.replica.index);
@@ -266,35 +268,35 @@ fn request(batches: &[(Outgoing, Passage)], terms: &Terms<'_>) -> ProduceRequest
 }
 
 /// Counts a proxied request that a cutover must wait for.
-struct Unanswered(Arc<Mirror>);
+struct InFlightGuard(Arc<Mirror>);
 
-impl Unanswered {
+impl InFlightGuard {
     /// Returns `None` if proxying has stopped. The count is incremented before the phase is read, so either
     /// the cutover sees this request or this request sees the cutover.
-    fn count(mirror: &Arc<Mirror>) -> Option<Unanswered> {
-        mirror.records.unanswered.fetch_add(1, Ordering::SeqCst);
-        Some(Unanswered(mirror.clone())).filter(|_| passes_on(mirror.plan().phase))
+    fn count(mirror: &Arc<Mirror>) -> Option<InFlightGuard> {
+        mirror.records.in_flight.fetch_add(1, Ordering::SeqCst);
+        Some(InFlightGuard(mirror.clone())).filter(|_| is_proxying(mirror.plan().phase))
     }
 }
 
-impl Drop for Unanswered {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.0.records.unanswered.fetch_sub(1, Ordering::SeqCst);
+        self.0.records.in_flight.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 /// A proxied batch. Its fingerprint is registered, so that the fetcher does not mistake it for a direct
 /// write.
-struct Expected {
-    batch: Outgoing,
+struct InFlightBatch {
+    batch: ProxiedBatch,
     slot: Arc<Slot>,
     leader_epoch: i32,
 }
 
-impl Expected {
-    fn new(batch: Outgoing, slot: Arc<Slot>) -> Expected {
-        slot.status.lock().passed_on.push(Fingerprint::of(&batch.header));
-        Expected { leader_epoch: batch.replica.state().leader_epoch, batch, slot }
+impl InFlightBatch {
+    fn new(batch: ProxiedBatch, slot: Arc<Slot>) -> InFlightBatch {
+        slot.status.lock().proxied.push(Fingerprint::of(&batch.header));
+        InFlightBatch { leader_epoch: batch.replica.state().leader_epoch, batch, slot }
     }
 
     fn error(&self, code: ResponseError, message: impl Into<Cow<'static, str>>) -> PartitionError {
@@ -304,15 +306,15 @@ impl Expected {
     /// Waits until the batch is committed locally at the offset that the source assigned.
     async fn committed(
         &self,
-        told: &PartitionProduceResponse,
+        response: &PartitionProduceResponse,
         deadline: Instant,
     ) -> Result<Produced, PartitionError> {
-        let Outgoing { replica, records, header, .. } = &self.batch;
+        let ProxiedBatch { replica, records, header, .. } = &self.batch;
         let produced = Produced {
-            base_offset: told.base_offset,
-            last_offset: told.base_offset.saturating_add(header.last_offset_delta.into()),
-            log_append_time_ms: told.log_append_time_ms,
-            log_start_offset: told.log_start_offset,
+            base_offset: response.base_offset,
+            last_offset: response.base_offset.saturating_add(header.last_offset_delta.into()),
+            log_append_time_ms: response.log_append_time_ms,
+            log_start_offset: response.log_start_offset,
             bytes: 0,
             leader_epoch: self.leader_epoch,
         };
@@ -323,7 +325,7 @@ impl Expected {
             )
         };
         loop {
-            if let Ok(committed) = timeout(STILL_COMING, replica.replicated(&produced)).await {
+            if let Ok(committed) = timeout(PROGRESS_CHECK_INTERVAL, replica.replicated(&produced)).await {
                 break committed?;
             }
             let status = self.slot.status.lock();
@@ -337,8 +339,8 @@ impl Expected {
         // These offsets may hold other records if the source lost the batch, or after a cutover without the
         // source.
         let sent = Batch { header: *header, bytes: records };
-        let is_here =
-            told.base_offset >= 0 && is_stored(&sent, told.base_offset, &LogOf(replica)) == Ok(true);
+        let is_here = response.base_offset >= 0
+            && is_stored(&sent, response.base_offset, &ReplicaLog(replica)) == Ok(true);
         if is_here { Ok(produced) } else { Err(lost()) }
     }
 
@@ -347,7 +349,7 @@ impl Expected {
         &self,
         mirror: &Mirror,
         error: &milena_admin::Kafka,
-        told: &PartitionProduceResponse,
+        response: &PartitionProduceResponse,
     ) -> PartitionError {
         use ResponseError::{
             KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower, UnknownTopicOrPartition,
@@ -358,56 +360,64 @@ impl Expected {
             NotLeaderOrFollower | LeaderNotAvailable | UnknownTopicOrPartition | KafkaStorageError
         ) {
             // The client has the right local leader, and only needs to retry.
-            mirror.records.doubt_leaders();
+            mirror.records.refresh_leaders();
             code = ResponseError::NotEnoughReplicas;
         }
-        let message = format!("the source of KafkaMirror {} rejected the request of the mirror's principal: {error}", mirror.name);
-        PartitionError { log_start_offset: told.log_start_offset, ..self.error(code, message) }
+        let message = format!(
+            "the source of KafkaMirror {} rejected the request of the mirror's principal: {error}",
+            mirror.name
+        );
+        PartitionError { log_start_offset: response.log_start_offset, ..self.error(code, message) }
     }
 }
 
-impl Drop for Expected {
+impl Drop for InFlightBatch {
     fn drop(&mut self) {
         let (mut status, own) = (self.slot.status.lock(), Fingerprint::of(&self.batch.header));
-        if let Some(at) = status.passed_on.iter().position(|passed| *passed == own) {
-            status.passed_on.swap_remove(at);
+        if let Some(at) = status.proxied.iter().position(|passed| *passed == own) {
+            status.proxied.swap_remove(at);
         }
     }
 }
 
-async fn come_back(
+async fn await_mirrored(
     pending: Pending<ProduceRequest>,
-    unanswered: Unanswered,
-    batches: Vec<Expected>,
+    in_flight: InFlightGuard,
+    batches: Vec<InFlightBatch>,
     deadline: Instant,
-    _under_way: Arc<()>,
+    _in_flight: Arc<()>,
 ) -> Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)> {
     let answer = pending.answer().await;
-    let mirror = unanswered.0.clone();
-    drop(unanswered);
+    let mirror = in_flight.0.clone();
+    drop(in_flight);
     let mut outcomes = Vec::with_capacity(batches.len());
     for expected in &batches {
         let replica = &expected.batch.replica;
-        let outcome = match answer.as_ref().map(|answer| answer_for(answer, replica)) {
-            Ok(Some(told)) => {
-                match milena_admin::Kafka::new(told.error_code, told.error_message.as_deref()) {
-                    None => expected.committed(told, deadline).await,
-                    Some(error) => Err(expected.refusal(&mirror, &error, told)),
+        let outcome = match answer.as_ref().map(|answer| partition_response(answer, replica)) {
+            Ok(Some(response)) => {
+                match milena_admin::Kafka::new(response.error_code, response.error_message.as_deref()) {
+                    None => expected.committed(response, deadline).await,
+                    Some(error) => Err(expected.refusal(&mirror, &error, response)),
                 }
             }
-            Ok(None) => {
-                Err(expected.error(ResponseError::RequestTimedOut, "the mirror's source omitted the partition from its response"))
-            }
-            Err(error) => {
-                Err(expected.error(ResponseError::RequestTimedOut, format!("the request to the mirror's source failed: {error}")))
-            }
+            Ok(None) => Err(expected.error(
+                ResponseError::RequestTimedOut,
+                "the mirror's source omitted the partition from its response",
+            )),
+            Err(error) => Err(expected.error(
+                ResponseError::RequestTimedOut,
+                format!("the request to the mirror's source failed: {error}"),
+            )),
         };
         outcomes.push((expected.batch.place, outcome.map(|produced| (replica.clone(), produced))));
     }
     outcomes
 }
 
-fn answer_for<'a>(answer: &'a ProduceResponse, replica: &Partition) -> Option<&'a PartitionProduceResponse> {
+fn partition_response<'a>(
+    answer: &'a ProduceResponse,
+    replica: &Partition,
+) -> Option<&'a PartitionProduceResponse> {
     let topic = answer.responses.iter().find(|topic| topic.name.as_str() == &*replica.topic)?;
     topic.partition_responses.iter().find(|partition| partition.index == replica.index)
 }

@@ -14,18 +14,18 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Error, Result};
 use milena_coordinators::transactions::{Placeholder, PlaceholderKind};
-use milena_mirror::way_back::{is_commit_marker, placeholder_in};
+use milena_mirror::write_back::{is_commit_marker, placeholder_in};
 use milena_records::Batches;
 use milena_replicas::Partition;
 use tokio::time::{Instant, sleep};
 
 use super::{
     transaction::{CLASSIC_VERSION, find_coordinator, is_busy},
-    writer::{Stop, not_ours},
+    writer::{WriterError, foreign_records_message},
 };
 use crate::topics::{
-    ask::{check, only, text, topic_name},
-    logs::{Log, Place},
+    logs::{Log, PartitionLeader},
+    requests::{check, only, text, topic_name},
 };
 
 /// Interval between searches of the local log for the markers of carried transactions.
@@ -38,7 +38,7 @@ const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
 /// Consecutive placeholders in the local log.
-pub struct Reserved {
+pub struct ReservedOffsets {
     offsets: Range<i64>,
     transactions: Vec<Carried>,
 }
@@ -51,9 +51,9 @@ struct Carried {
     is_ended: bool,
 }
 
-impl Reserved {
+impl ReservedOffsets {
     /// Finds the placeholders at, or right before, the source's end.
-    pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<Reserved>> {
+    pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
         let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
         while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
             offsets.start -= 1;
@@ -69,7 +69,7 @@ impl Reserved {
             placeholder,
         };
         let transactions: Vec<Carried> = placeholders.into_iter().map(carried).collect();
-        Ok((!transactions.is_empty()).then_some(Reserved { offsets, transactions }))
+        Ok((!transactions.is_empty()).then_some(ReservedOffsets { offsets, transactions }))
     }
 
     /// Ends each transaction at the source as soon as it has ended here, and returns when all have.
@@ -77,20 +77,20 @@ impl Reserved {
         &mut self,
         replica: &Partition,
         source: &Cluster,
-        place: Place<'_>,
+        place: PartitionLeader<'_>,
     ) -> Result<()> {
         let (mut scanned, mut source_read) = (self.offsets.end, None::<Instant>);
         loop {
             if source_read.is_none_or(|at| at.elapsed() >= SOURCE_INTERVAL) {
                 source_read = Some(Instant::now());
-                let log = Log::There(source, place);
+                let log = Log::Source(source, place);
                 let filled = self.offsets.start..self.offsets.end.min(log.end().await?);
                 for (producer_id, _) in markers_in(log, filled).await? {
                     self.of_producer(producer_id).for_each(|one| one.is_ended = true);
                 }
             }
             let committed = replica.high_watermark().max(scanned);
-            for (producer_id, is_commit) in markers_in(Log::Own(replica), scanned..committed).await? {
+            for (producer_id, is_commit) in markers_in(Log::Local(replica), scanned..committed).await? {
                 self.of_producer(producer_id).for_each(|one| _ = one.is_commit.get_or_insert(is_commit));
             }
             scanned = committed;
@@ -113,13 +113,13 @@ impl Reserved {
 
     /// Checks that the source has only markers at the reserved offsets, and that they agree with the local
     /// outcomes.
-    pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), Stop> {
+    pub async fn check_outcomes(&self, source: Log<'_>) -> std::result::Result<(), WriterError> {
         let (filled, mut batches) =
             (self.offsets.start..self.offsets.end.min(source.end().await?), Vec::new());
         source.read(filled.clone(), &mut |batch| batches.extend_from_slice(batch)).await?;
         for batch in Batches::new(&batches).flatten() {
             let Some(is_commit) = is_commit_marker(&batch) else {
-                return Err(Stop::Unkept(not_ours(filled.end)));
+                return Err(WriterError::OutOfSync(foreign_records_message(filled.end)));
             };
             let differs = |one: &&Carried| {
                 one.placeholder.producer.id == batch.header.producer_id
@@ -131,7 +131,7 @@ impl Reserved {
                     if is_commit { ("committed", "aborted") } else { ("aborted", "committed") };
                 let name =
                     placeholder.id.clone().unwrap_or_else(|| format!("producer {}", placeholder.producer.id));
-                return Err(Stop::Unkept(format!(
+                return Err(WriterError::OutOfSync(format!(
                     "the source {there} the transaction of {name}, which was open at cutover and is {here} here. Delete the \
                      topic at the source to have it written again, or exclude it from spec.topics"
                 )));
@@ -156,7 +156,7 @@ async fn placeholder_at(replica: &Partition, offset: i64) -> Result<Option<Place
     if (0..replica.reader().log_end_offset()).contains(&offset) {
         let mut note =
             |bytes: &[u8]| found = Batches::new(bytes).flatten().find_map(|batch| placeholder_in(&batch));
-        Log::Own(replica).read(offset..offset + 1, &mut note).await?;
+        Log::Local(replica).read(offset..offset + 1, &mut note).await?;
     }
     Ok(found)
 }
@@ -224,9 +224,9 @@ async fn transactional_id(source: &Cluster, placeholder: &Placeholder) -> Result
 }
 
 /// Returns the first offset of the oldest transaction that is open in a partition of the source.
-pub async fn first_open_offset(source: &Cluster, place: Place<'_>) -> Result<Option<i64>> {
+pub async fn first_open_offset(source: &Cluster, place: PartitionLeader<'_>) -> Result<Option<i64>> {
     // The end is read first, because a marker may arrive between the two requests.
-    let end = Log::There(source, place).end().await?;
+    let end = Log::Source(source, place).end().await?;
     let partition = ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(LATEST);
     let topic =
         ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);

@@ -7,38 +7,40 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_admin::{Cluster, Error, Result};
 use milena_control::{Mirrored, cluster::Topic};
 use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
-use milena_mirror::topics::{Listing, active_mirror, first_few, is_taken_by, stopping, told};
+use milena_mirror::topics::{
+    Listing, active_mirror, blocking_trouble, first_few, selects_topic, warning_trouble,
+};
 use milena_node::peers::Peers;
 
 use crate::{
     Mirror,
     topics::{
-        ask,
-        follow::{Rotation, SETTINGS_AT_ONCE, side_by_side},
+        follow::{Rotation, TOPICS_PER_REQUEST, run_concurrently},
         logs::Log,
+        requests,
     },
 };
 
 /// Keeps the source's topics in sync with the local ones.
-pub struct Keeper {
+pub struct TopicSync {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     settings: Rotation,
 }
 
-impl Keeper {
+impl TopicSync {
     /// Creates the initial state.
-    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Keeper {
-        Keeper { mirror, peers, settings: Rotation::default() }
+    pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> TopicSync {
+        TopicSync { mirror, peers, settings: Rotation::default() }
     }
 
     /// Compares the topics and applies the changes to the source.
-    pub async fn keep(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+    pub async fn sync(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
         let source = self.mirror.source().await?;
-        let listing = ask::list_topics(&source).await?;
+        let listing = requests::list_topics(&source).await?;
         let image = self.mirror.node.view().image.clone();
         let is_kept = |topic: &Topic| {
-            is_taken_by(plan, &topic.name)
+            selects_topic(plan, &topic.name)
                 && active_mirror(&image, topic).is_none_or(|it| it.name == plan.name)
         };
         let is_in_step = |topic: &Topic| {
@@ -51,7 +53,7 @@ impl Keeper {
         // Release excluded topics. A failback would wait for every topic that names the mirror, and these are
         // not written back.
         let is_left_out =
-            |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !is_taken_by(plan, &topic.name);
+            |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !selects_topic(plan, &topic.name);
         for topic in image.topics.values().filter(|it| is_left_out(it)) {
             let Some(origin) = topic.origin.clone() else { continue };
             report.waits_for.push(format!("waiting for topic {} to be removed from the mirror", topic.name));
@@ -60,33 +62,36 @@ impl Keeper {
             let _ = self.mirror.node.control.give_to_mirror(topic.id, none).await;
         }
         for topic in &differing {
-            let brought = self.bring(plan, &source, &listing, topic);
+            let brought = self.sync_topic(plan, &source, &listing, topic);
             jobs.push(async move {
                 let why = match brought.await {
                     Err(error) if error.is_retriable() => None,
                     brought => brought.unwrap_or_else(|error| Some(error.to_string())),
                 };
-                Some(stopping(
+                Some(blocking_trouble(
                     "SourceNotInStep",
                     format!("cannot write topic {} back to the source: {}", topic.name, why?),
                 ))
             });
         }
-        report.troubles.extend(side_by_side(jobs).await.into_iter().flatten());
+        report.troubles.extend(run_concurrently(jobs).await.into_iter().flatten());
         if !differing.is_empty() {
             let names = first_few(differing.iter().map(|topic| &topic.name));
-            report.waits_for.push(format!("waiting for these topics to be written back to the source: {names}"));
+            report
+                .waits_for
+                .push(format!("waiting for these topics to be written back to the source: {names}"));
         }
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
-        for some in next.chunks(SETTINGS_AT_ONCE) {
-            match write_settings(&source, some).await {
+        for some in next.chunks(TOPICS_PER_REQUEST) {
+            match write_configs(&source, some).await {
                 // After the failback, the source's configs would overwrite the local ones.
-                Err(error) if ask::is_transient(&error) && plan.phase == Phase::Returning => {
+                Err(error) if requests::is_transient(&error) && plan.phase == Phase::Returning => {
                     return Err(error);
                 }
-                Err(error) => report
-                    .troubles
-                    .push(told("SettingsLeftOut", format!("cannot write a topic config back to the source: {error}"))),
+                Err(error) => report.troubles.push(warning_trouble(
+                    "SettingsLeftOut",
+                    format!("cannot write a topic config back to the source: {error}"),
+                )),
                 Ok(()) => {}
             }
         }
@@ -94,7 +99,7 @@ impl Keeper {
     }
 
     /// Takes the next step to sync a topic that differs. Returns the reason if the topic cannot be synced.
-    async fn bring(
+    async fn sync_topic(
         &self,
         plan: &MirrorPlan,
         source: &Cluster,
@@ -105,33 +110,36 @@ impl Keeper {
         let Some(listed) = listing.topics.get(name) else {
             for index in 0..count {
                 let own = view.hosted.partition(topic.id, index).map(|own| &**own);
-                if Log::here(&self.peers, topic, index, own)?.start().await? > 0 {
+                if Log::in_this_cluster(&self.peers, topic, index, own)?.start().await? > 0 {
                     let why = "the source lacks the topic, and its first records are already deleted here. Exclude it from spec.topics";
                     return Ok(Some(why.to_owned()));
                 }
             }
             let replicas = topic.partition(0).map_or(1, |state| state.target().len()).min(listing.brokers);
             let new = CreatableTopic::default()
-                .with_name(ask::topic_name(name))
+                .with_name(requests::topic_name(name))
                 .with_num_partitions(count)
                 .with_replication_factor(i16::try_from(replicas).unwrap_or(1));
-            return match ask::create_topic(source, new, false).await {
+            return match requests::create_topic(source, new, false).await {
                 Err(error) if is_done_already(&error) => Ok(None),
                 made => made.map(|()| None),
             };
         };
         let Some(there) = listed else { return Ok(None) };
         if there.partitions() > count {
-            return Ok(Some(format!("it has {} partitions at the source and {count} here", there.partitions())));
+            return Ok(Some(format!(
+                "it has {} partitions at the source and {count} here",
+                there.partitions()
+            )));
         }
         if topic.mirror.as_deref() == Some(&plan.name) && listing.origin_of(topic).is_some() {
-            return match ask::grow_topic(source, name, count, false).await {
+            return match requests::grow_topic(source, name, count, false).await {
                 Err(error) if is_done_already(&error) => Ok(None),
                 grown => grown.map(|()| None),
             };
         }
         for index in 0..there.partitions() {
-            let Ok(log) = Log::there(source, name, there, index) else { return Ok(None) };
+            let Ok(log) = Log::at_source(source, name, there, index) else { return Ok(None) };
             if log.end().await? > 0 {
                 let why = "the source has a different, nonempty topic with this name. Delete that topic, or exclude it from spec.topics";
                 return Ok(Some(why.to_owned()));
@@ -139,7 +147,7 @@ impl Keeper {
         }
         // Write the configs before any records, which the source's defaults might reject or delete. The next
         // comparison reports a failure.
-        let _ = write_settings(source, &[topic]).await;
+        let _ = write_configs(source, &[topic]).await;
         let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
         Ok(given.err().map(|refusal| refusal.message))
     }
@@ -153,14 +161,15 @@ fn is_done_already(error: &Error) -> bool {
 }
 
 /// Writes the configs of these topics to the source. Returns the first error.
-async fn write_settings(source: &Cluster, topics: &[&Topic]) -> Result<()> {
+async fn write_configs(source: &Cluster, topics: &[&Topic]) -> Result<()> {
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
-    let (described, mut outcome) = (ask::describe_settings(source, &names, None).await?, Ok(()));
+    let (described, mut outcome) = (requests::describe_configs(source, &names, None).await?, Ok(()));
     for topic in topics {
         let Some(Ok(theirs)) = described.get(&*topic.name) else { continue };
         let changes = theirs.changes_there(&topic.config);
         if !changes.is_empty() {
-            outcome = outcome.and(ask::alter_settings(source, &topic.name, (theirs, &changes), false).await);
+            outcome =
+                outcome.and(requests::alter_configs(source, &topic.name, (theirs, &changes), false).await);
         }
     }
     outcome

@@ -6,12 +6,12 @@ use milena_coordinators::groups::{
     offsets::{CommitPartition, CommitRequest, CommitTopic},
 };
 use milena_crds::mirror::Blocker;
-use milena_mirror::coordinators::{Theirs, is_source_behind, offsets_to_return};
+use milena_mirror::coordinators::{SourceOffsets, is_source_behind, offsets_to_write_back};
 
 use super::{
     follow::Unfinished,
-    follow_groups::{Group, Groups, Protocol, keep_first},
-    link::{Link, check},
+    follow_groups::{Group, Groups, Protocol, keep_first_error},
+    link::{CoordinatorLink, check},
     members::{leave, leave_consumer_group},
     offsets::commit,
     streams::leave_streams_group,
@@ -24,7 +24,7 @@ pub fn members_at_source(group_id: &str) -> Blocker {
     Blocker::new("MembersAtSource", &format!("group/{group_id}"), message.to_owned())
 }
 
-impl Link {
+impl CoordinatorLink {
     /// Predicts the blockers of [`Self::write_back_offsets`] without writing. `occupied` names the groups
     /// with members at the source.
     pub async fn failback_blockers(
@@ -44,32 +44,37 @@ impl Link {
     }
 
     /// Commits this cluster's offsets at the source. Returns a blocker for each group that would replay records there.
-    pub async fn return_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
+    pub async fn write_back_offsets(&self) -> Result<Vec<Blocker>, Unfinished> {
         let groups = self.locate_groups().await?;
         let (mut outcome, mut blockers) = (Ok(()), self.share_failback_blockers(&groups).await?);
         for (broker, group, theirs) in self.fetch_offsets(&groups, false, &mut outcome).await {
             if group.has_undecided_offsets {
                 let reason = format!("a transaction with offsets of group {} is open", group.id);
-                keep_first(&mut outcome, Err(Unfinished::because(reason)));
+                keep_first_error(&mut outcome, Err(Unfinished::because(reason)));
                 continue;
             }
-            match self.return_group(broker, group, &theirs).await {
+            match self.write_back_group(broker, group, &theirs).await {
                 Ok(false) if is_source_behind(&group.offsets, &theirs) => {
                     blockers.push(members_at_source(&group.id))
                 }
                 // Members at the source that are further along keep their offsets.
                 Ok(_) => {}
-                Err(why) => keep_first(&mut outcome, Err(why)),
+                Err(why) => keep_first_error(&mut outcome, Err(why)),
             }
         }
-        keep_first(&mut outcome, self.return_share_offsets(&groups).await);
+        keep_first_error(&mut outcome, self.write_back_share_offsets(&groups).await);
         outcome.and(groups.complete).map(|()| blockers)
     }
 
     /// Commits one group's offsets at the source. Returns false if members at the source prevent the commit.
-    async fn return_group(&self, broker: i32, group: &Group, theirs: &Theirs) -> Result<bool, Unfinished> {
+    async fn write_back_group(
+        &self,
+        broker: i32,
+        group: &Group,
+        theirs: &SourceOffsets,
+    ) -> Result<bool, Unfinished> {
         let mut topics: Vec<CommitTopic> = Vec::new();
-        for ((name, partition), value) in offsets_to_return(&group.offsets, theirs) {
+        for ((name, partition), value) in offsets_to_write_back(&group.offsets, theirs) {
             if topics.last().is_none_or(|last| *last.name != **name) {
                 topics.push(CommitTopic { name: name.to_string(), topic_id: None, partitions: Vec::new() });
             }
@@ -88,7 +93,7 @@ impl Link {
         let unknown = || Unfinished::because(format!("cannot describe group {} at the source", group.id));
         let members =
             self.describe_members(broker, vec![&group.id]).await?.remove(&group.id).ok_or_else(unknown)?;
-        if members.iter().any(|member| !member.is_passed_on) {
+        if members.iter().any(|member| !member.is_proxied) {
             return Ok(false);
         }
         // Remove members from before the cutover whose sessions have not expired. Only an empty group accepts

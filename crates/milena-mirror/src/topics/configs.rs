@@ -7,6 +7,8 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use milena_control::ConfigChanges;
 use milena_crds::settings::{Config, Setting, effective, topic_setting};
 
+pub use crate::deprecated::configs::*;
+
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The DescribeConfigs config source of a topic-level override.
 const SET_ON_TOPIC: i8 = 1;
@@ -16,11 +18,11 @@ const TIMESTAMP_BOUNDS: [&str; 2] = ["message.timestamp.after.max.ms", "message.
 
 /// A topic's effective configs at the source, by key.
 #[derive(Clone, Debug, Default)]
-pub struct SourceSettings(pub BTreeMap<String, SourceSetting>);
+pub struct SourceConfigs(pub BTreeMap<String, SourceConfig>);
 
 /// One topic config at the source.
 #[derive(Clone, Debug)]
-pub struct SourceSetting {
+pub struct SourceConfig {
     /// The effective value.
     pub value: String,
     /// Whether the value is a topic-level override rather than a broker default.
@@ -40,7 +42,7 @@ pub struct Defaults<'a> {
 
 /// Returns whether a config refers to the brokers, storage or schema registry of one cluster, and so is
 /// meaningless in the other.
-fn is_of_one_cluster(name: &str) -> bool {
+fn is_cluster_specific(name: &str) -> bool {
     name.ends_with(".throttled.replicas")
         || name.starts_with("confluent.")
         || name.starts_with("remote.")
@@ -50,7 +52,7 @@ fn is_of_one_cluster(name: &str) -> bool {
 /// Returns the configs for a topic whose source configs cannot be read. They delete no records, and accept
 /// any batch that fits in a request of the default maximum size.
 #[must_use]
-pub fn cautious() -> Config {
+pub fn fallback_config() -> Config {
     let all = [
         ("cleanup.policy", "delete"),
         ("max.message.bytes", "104857600"),
@@ -60,15 +62,15 @@ pub fn cautious() -> Config {
     all.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
 }
 
-impl SourceSettings {
+impl SourceConfigs {
     /// Builds the configs from a DescribeConfigs response.
     #[must_use]
-    pub fn of(configs: &[DescribeConfigsResourceResult]) -> SourceSettings {
+    pub fn of(configs: &[DescribeConfigsResourceResult]) -> SourceConfigs {
         let read = |config: &DescribeConfigsResourceResult| {
             let (value, is_own) = (config.value.as_ref()?.to_string(), config.config_source == SET_ON_TOPIC);
-            Some((config.name.to_string(), SourceSetting { value, is_own }))
+            Some((config.name.to_string(), SourceConfig { value, is_own }))
         };
-        SourceSettings(configs.iter().filter_map(read).collect())
+        SourceConfigs(configs.iter().filter_map(read).collect())
     }
 
     /// Returns the topic-level overrides.
@@ -79,7 +81,7 @@ impl SourceSettings {
     }
 
     /// Returns the configs under the keys that this cluster uses.
-    fn renamed(&self) -> impl Iterator<Item = (&str, &SourceSetting)> {
+    fn renamed(&self) -> impl Iterator<Item = (&str, &SourceConfig)> {
         let old = self.0.get(TIMESTAMP_DIFFERENCE);
         let bounds = TIMESTAMP_BOUNDS.into_iter().filter(|name| !self.0.contains_key(*name));
         let all = self.0.iter().map(|(name, setting)| (name.as_str(), setting));
@@ -92,8 +94,8 @@ impl SourceSettings {
     #[must_use]
     pub fn changes_here(&self, ours: &Config, defaults: Defaults<'_>) -> (ConfigChanges, Vec<String>) {
         let (mut changes, mut lacking, nothing) = (ConfigChanges::new(), Vec::new(), Config::new());
-        for (name, SourceSetting { value, is_own }) in self.renamed() {
-            let known = topic_setting(name).filter(|_| !is_of_one_cluster(name));
+        for (name, SourceConfig { value, is_own }) in self.renamed() {
+            let known = topic_setting(name).filter(|_| !is_cluster_specific(name));
             let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
                 // Defaults of unsupported configs are not reported: there are many, and no user set them.
                 if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
@@ -120,8 +122,8 @@ impl SourceSettings {
     /// skipped, because the source has its own replication factor.
     #[must_use]
     pub fn changes_there(&self, ours: &Config) -> ConfigChanges {
-        let change = |(name, there): (&String, &SourceSetting)| {
-            let row = topic_setting(name).filter(|_| !is_of_one_cluster(name) && name != MIN_IN_SYNC)?;
+        let change = |(name, there): (&String, &SourceConfig)| {
+            let row = topic_setting(name).filter(|_| !is_cluster_specific(name) && name != MIN_IN_SYNC)?;
             let wanted = ours.get(name).map(|value| value.as_str());
             let differs = match wanted {
                 Some(value) => !row.kind.same(value, &there.value),

@@ -164,7 +164,7 @@ impl Leader {
 
     fn plan(&mut self, ours: &Log, source: &mut Source, random: &mut StdRng) {
         let batches = from_offset(&ours.batches, self.known.end(), random.random_range(1..9));
-        let piece = Piece { batches: &batches, aborted: &ours.aborted, end: ours.end };
+        let piece = LogSlice { batches: &batches, aborted: &ours.aborted, end: ours.end };
         match self.known.next_step(piece).unwrap() {
             None => {}
             Some(Step::LookBack(from)) => {
@@ -229,7 +229,7 @@ impl Leader {
 }
 
 #[test]
-fn each_record_gets_its_offset_once_whatever_former_leaders_still_do() {
+fn each_record_is_written_once_at_its_offset_despite_former_leaders() {
     for seed in 0..60 {
         let random = &mut StdRng::seed_from_u64(seed);
         let (ours, mut source) = (Log::random(random), Source::default());
@@ -247,7 +247,7 @@ fn each_record_gets_its_offset_once_whatever_former_leaders_still_do() {
         }
         assert_eq!((source.log.end, &source.log.visible), (ours.end, &ours.visible), "seed {seed}");
         let likeness = compare_records(&ours.batches.concat(), &source.log.batches.concat());
-        assert_eq!(likeness, Likeness::Same, "seed {seed}");
+        assert_eq!(likeness, LogMatch::Same, "seed {seed}");
     }
 }
 
@@ -262,30 +262,30 @@ fn an_idempotent_producer_keeps_its_id_and_sequences() {
     let mut batch = BatchBuilder::new(0).producer(7, 2, 40);
     batch.append(1, None, Some(b"a"), &[]).unwrap();
     let batch = batch.build().unwrap();
-    let step = SourceLog::default().next_step(Piece { batches: &batch, aborted: &[], end: 1 }).unwrap();
+    let step = SourceLog::default().next_step(LogSlice { batches: &batch, aborted: &[], end: 1 }).unwrap();
     assert!(matches!(step, Some(Step::Produce(sent)) if sent[0].to_bytes() == batch));
 }
 
 #[test]
-fn a_large_hole_and_a_damaged_batch_cannot_be_kept() {
-    let step = |batches: &[u8]| SourceLog::default().next_step(Piece { batches, aborted: &[], end: 9999 });
+fn large_gap_or_corrupt_batch_stops_write_back() {
+    let step = |batches: &[u8]| SourceLog::default().next_step(LogSlice { batches, aborted: &[], end: 9999 });
     assert!(matches!(step(&plain(MAX_HOLE, 1, "a")), Ok(Some(Step::Abort { marker: 0, .. }))));
-    assert!(matches!(step(&plain(MAX_HOLE + 1, 1, "a")), Err(Unkept::Compacted(_))));
+    assert!(matches!(step(&plain(MAX_HOLE + 1, 1, "a")), Err(WriteBackError::Compacted(_))));
     let mut damaged = plain(0, 1, "abc").to_vec();
     let at = damaged.len() - 2;
     damaged[at] ^= 1;
-    assert!(matches!(step(&damaged), Err(Unkept::Unreadable(_))));
+    assert!(matches!(step(&damaged), Err(WriteBackError::Unreadable(_))));
 }
 
 #[test]
-fn logs_disagree_where_an_offset_holds_something_else() {
+fn logs_differ_if_an_offset_has_different_content() {
     let ours = plain(5, 1, "a");
     for (theirs, likeness) in [
-        ([plain(4, 1, "b"), plain(5, 1, "a")].concat().into(), Likeness::Same),
-        (plain(6, 1, "a"), Likeness::Unknown),
-        (plain(5, 1, "b"), Likeness::Different),
-        (plain(5, 2, "a"), Likeness::Different),
-        (marker(5, 1), Likeness::Different),
+        ([plain(4, 1, "b"), plain(5, 1, "a")].concat().into(), LogMatch::Same),
+        (plain(6, 1, "a"), LogMatch::Unknown),
+        (plain(5, 1, "b"), LogMatch::Different),
+        (plain(5, 2, "a"), LogMatch::Different),
+        (marker(5, 1), LogMatch::Different),
     ] {
         assert_eq!(compare_records(&ours, &theirs), likeness);
     }
@@ -301,7 +301,7 @@ fn idempotent(offset: i64, id: i64, sequence: i32) -> Bytes {
 fn alternating_producers_share_a_round_trip() {
     let log: Vec<Bytes> = (0..21).map(|at| idempotent(at.into(), (at % 2).into(), at / 2)).collect();
     let (mut known, mut sizes) = (SourceLog::default(), Vec::new());
-    let piece = Piece { batches: &log.concat(), aborted: &[], end: 21 };
+    let piece = LogSlice { batches: &log.concat(), aborted: &[], end: 21 };
     while let Some(Step::Produce(batches) | Step::Chain(batches)) = known.next_step(piece).unwrap() {
         sizes.push(batches.len());
         batches.iter().for_each(|batch| known.note_written(batch));
@@ -317,7 +317,7 @@ fn source_marker_may_replace_only_an_aborted_record() {
     commit.append(1, Some(&[0, 0, 0, 1]), Some(&[0; 6]), &[]).unwrap();
     let batches = [batch.build().unwrap(), commit.build().unwrap()].concat();
     let conflict = |aborted: &[(i64, Range<i64>)], theirs: Bytes| {
-        first_conflicting_marker(Piece { batches: &batches, aborted, end: 7 }, &theirs)
+        first_conflicting_marker(LogSlice { batches: &batches, aborted, end: 7 }, &theirs)
     };
     assert_eq!(conflict(&[], marker(5, 1)), Some(5));
     assert_eq!(conflict(&[(7, 5..6)], marker(5, 1)), None);

@@ -12,6 +12,8 @@ use kafka_protocol::{
     },
 };
 
+pub use crate::deprecated::describe_acls_v0::*;
+
 const FIRST_VERSION: VersionRange = VersionRange { min: 0, max: 0 };
 /// The encoded filter that matches all ACLs: any resource type, a null name, principal and host, and any
 /// operation and permission.
@@ -19,40 +21,40 @@ const ANY_RULE: [u8; 9] = [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 1];
 
 /// A DescribeAcls v0 request for all ACLs.
 #[derive(Debug)]
-pub struct AllRules;
+pub struct DescribeAllAclsV0;
 
 /// A DescribeAcls v0 response, in the structure of later versions. All resource patterns are literal.
 #[derive(Debug)]
-pub struct Rules(pub DescribeAclsResponse);
+pub struct DescribeAclsV0Response(pub DescribeAclsResponse);
 
-impl Request for AllRules {
+impl Request for DescribeAllAclsV0 {
     const KEY: i16 = DescribeAclsRequest::KEY;
-    type Response = Rules;
+    type Response = DescribeAclsV0Response;
 }
 
-impl Message for AllRules {
+impl Message for DescribeAllAclsV0 {
     const VERSIONS: VersionRange = FIRST_VERSION;
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
 
-impl Message for Rules {
+impl Message for DescribeAclsV0Response {
     const VERSIONS: VersionRange = FIRST_VERSION;
     const DEPRECATED_VERSIONS: Option<VersionRange> = None;
 }
 
-impl HeaderVersion for AllRules {
+impl HeaderVersion for DescribeAllAclsV0 {
     fn header_version(_: i16) -> i16 {
         1
     }
 }
 
-impl HeaderVersion for Rules {
+impl HeaderVersion for DescribeAclsV0Response {
     fn header_version(_: i16) -> i16 {
         0
     }
 }
 
-impl Encodable for AllRules {
+impl Encodable for DescribeAllAclsV0 {
     fn encode<B: ByteBufMut>(&self, out: &mut B, _: i16) -> Result<()> {
         out.put_slice(&ANY_RULE);
         Ok(())
@@ -63,15 +65,18 @@ impl Encodable for AllRules {
     }
 }
 
-impl Decodable for AllRules {
-    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<AllRules> {
-        ensure!(*bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE, "only a filter that matches all ACLs is supported");
-        Ok(AllRules)
+impl Decodable for DescribeAllAclsV0 {
+    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<DescribeAllAclsV0> {
+        ensure!(
+            *bytes.try_get_bytes(ANY_RULE.len())? == ANY_RULE,
+            "only a filter that matches all ACLs is supported"
+        );
+        Ok(DescribeAllAclsV0)
     }
 }
 
 /// Required by the `Request` trait. A client never encodes a response.
-impl Encodable for Rules {
+impl Encodable for DescribeAclsV0Response {
     fn encode<B: ByteBufMut>(&self, out: &mut B, version: i16) -> Result<()> {
         self.0.encode(out, version)
     }
@@ -81,8 +86,8 @@ impl Encodable for Rules {
     }
 }
 
-impl Decodable for Rules {
-    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<Rules> {
+impl Decodable for DescribeAclsV0Response {
+    fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> Result<DescribeAclsV0Response> {
         let mut response = DescribeAclsResponse::default()
             .with_throttle_time_ms(bytes.try_get_i32()?)
             .with_error_code(bytes.try_get_i16()?)
@@ -101,7 +106,7 @@ impl Decodable for Rules {
             }
             response.resources.push(resource);
         }
-        Ok(Rules(response))
+        Ok(DescribeAclsV0Response(response))
     }
 }
 

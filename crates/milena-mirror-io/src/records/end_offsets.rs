@@ -18,17 +18,17 @@ use kafka_protocol::{
 };
 use milena_admin::Connection;
 use milena_crds::{mirror::Phase, partition::PartitionKey};
-use milena_mirror::records::{Fault, Sighting};
+use milena_mirror::records::{Fault, SourceWriteCheck};
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Mirror, fault_of_code,
-    keep::replicas_of,
-    link::Link,
+    link::FetchLink,
     route::SourceTopics,
     session::{BY_NAME, Key},
-    slot::{LogOf, Slot},
+    slot::{ReplicaLog, Slot},
+    supervisor::replicas_of,
     topic_name,
 };
 use crate::Mirrors;
@@ -39,7 +39,7 @@ pub(super) const EARLIEST: i64 = -2;
 /// The first version of ListOffsets with leader epochs, and the newest version used.
 const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 6);
 /// Polling interval during a cutover.
-const CUT_INTERVAL: Duration = Duration::from_millis(5);
+const CUTOVER_INTERVAL: Duration = Duration::from_millis(5);
 /// Initial and maximum interval between checks of the source after cutover. The interval grows with each
 /// check.
 const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
@@ -47,17 +47,17 @@ const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Durati
 const WATCH_BYTES: (i32, i32) = (16 << 10, 1 << 20);
 
 /// Reads the end offsets that each phase needs, until the task is dropped.
-pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
-    let (mut plans, mut watch) = (mirror.plan_changes(), Watch::default());
+pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
+    let (mut plans, mut watch) = (mirror.plan_changes(), SourceWatcher::default());
     loop {
         let plan = plans.borrow_and_update().clone();
         if plan.phase != Phase::Here || plan.keep_source_in_step {
-            watch = Watch { was_in_step: plan.phase == Phase::Here, ..Watch::default() };
+            watch = SourceWatcher { was_in_step: plan.phase == Phase::Here, ..SourceWatcher::default() };
             mirror.records.written.lock().clear();
         }
         let work = async {
             match plan.phase {
-                Phase::Holding => ask_for_cut(&mirror, plan.round).await,
+                Phase::Holding => read_final_offsets(&mirror, plan.round).await,
                 // With `keepSourceInStep`, write-back writes to the source and detects other writers itself.
                 Phase::Here if !plan.keep_source_in_step => watch.run(&mirror).await,
                 _ => std::future::pending().await,
@@ -70,31 +70,32 @@ pub(super) async fn ask_ends(mirror: Arc<Mirror>) {
     }
 }
 
-async fn ask_for_cut(mirror: &Mirror, round: i64) {
+async fn read_final_offsets(mirror: &Mirror, round: i64) {
     // In `Holding` nothing more is proxied, so the count can only fall.
-    while mirror.records.unanswered.load(Ordering::SeqCst) > 0 {
-        sleep(CUT_INTERVAL).await;
+    while mirror.records.in_flight.load(Ordering::SeqCst) > 0 {
+        sleep(CUTOVER_INTERVAL).await;
     }
     loop {
-        let mut unasked = BTreeMap::<i32, (Arc<Link>, Vec<_>)>::new();
+        let mut unasked = BTreeMap::<i32, (Arc<FetchLink>, Vec<_>)>::new();
         for slot in mirror.records.slots() {
             let status = slot.status.lock();
             if let Some(route) =
-                status.sure_route().filter(|_| status.asked_end.is_none_or(|(of, _)| of != round))
+                status.verified_route().filter(|_| status.asked_end.is_none_or(|(of, _)| of != round))
             {
                 let (_, slots) =
                     unasked.entry(route.link.broker).or_insert_with(|| (route.link.clone(), Vec::new()));
                 slots.push((slot.clone(), status.ticket, route.leader_epoch));
             }
         }
-        join_all(unasked.values().map(|(link, slots)| ask_leader_for_cut(link, slots, round))).await;
-        sleep(CUT_INTERVAL * 4).await;
+        join_all(unasked.values().map(|(link, slots)| read_final_offsets_from_leader(link, slots, round)))
+            .await;
+        sleep(CUTOVER_INTERVAL * 4).await;
     }
 }
 
 /// Reads the final end offsets from one source broker. Failures are retried, and the fetchers report their
 /// cause.
-async fn ask_leader_for_cut(link: &Link, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
+async fn read_final_offsets_from_leader(link: &FetchLink, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
     let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
     let Ok(connection) = link.cluster.broker(link.broker).await else { return };
     let Ok(ends) = list_offsets(&connection, &asked, LATEST).await else { return };
@@ -127,7 +128,7 @@ pub async fn wait_for_source_end(
             if end.is_some_and(|end| replica.high_watermark() >= end) {
                 break;
             }
-            sleep(CUT_INTERVAL * 4).await;
+            sleep(CUTOVER_INTERVAL * 4).await;
         }
     };
     let message = "the partition has not caught up with the mirror's source";
@@ -138,7 +139,7 @@ pub async fn wait_for_source_end(
 /// Returns the source's end offset, or `None` if the partition is not following or the request fails.
 async fn ask_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
     let slot = mirror.records.slots.read().get(&replica.key()).cloned()?;
-    let route = slot.status.lock().sure_route().cloned()?;
+    let route = slot.status.lock().verified_route().cloned()?;
     let connection = route.link.cluster.broker(route.link.broker).await.ok()?;
     let asked = [(key_of(replica), route.leader_epoch)];
     let mut ends = list_offsets(&connection, &asked, LATEST).await.ok()?;
@@ -180,13 +181,13 @@ pub(super) async fn list_offsets(
 
 /// Watches the source for writes after cutover.
 #[derive(Default)]
-struct Watch {
-    seen: HashMap<PartitionKey, Sighting>,
+struct SourceWatcher {
+    seen: HashMap<PartitionKey, SourceWriteCheck>,
     /// Whether records were written back to the source since the cutover.
     was_in_step: bool,
 }
 
-impl Watch {
+impl SourceWatcher {
     async fn run(&mut self, mirror: &Mirror) {
         let mut interval = WATCH_INTERVAL.0;
         loop {
@@ -209,12 +210,12 @@ impl Watch {
                 }
                 for (leader, replicas) in by_leader {
                     if let Ok(connection) = found.cluster.broker(leader).await {
-                        let _ = self.look(&connection, &replicas).await;
+                        let _ = self.check_broker(&connection, &replicas).await;
                     }
                 }
             }
             let written = led.iter().filter_map(|replica| match self.seen.get(&replica.key())? {
-                Sighting::Written(offset) => Some((replica.topic.clone(), replica.index, *offset)),
+                SourceWriteCheck::Written(offset) => Some((replica.topic.clone(), replica.index, *offset)),
                 _ => None,
             });
             *mirror.records.written.lock() = written.collect();
@@ -222,7 +223,11 @@ impl Watch {
     }
 
     /// Fetches new records from one source broker, and compares them with the local logs.
-    async fn look(&mut self, connection: &Connection, replicas: &[&Partition]) -> milena_admin::Result<()> {
+    async fn check_broker(
+        &mut self,
+        connection: &Connection,
+        replicas: &[&Partition],
+    ) -> milena_admin::Result<()> {
         let asked: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
         let ends = list_offsets(connection, &asked, LATEST).await?;
         let (mut request, mut grown) =
@@ -230,7 +235,7 @@ impl Watch {
         for (replica, (key, _)) in replicas.iter().zip(asked) {
             let Some(&Ok(end)) = ends.get(&key) else { continue };
             let cut_at = replica.cut_at().filter(|_| !self.was_in_step);
-            let seen = self.seen.entry(replica.key()).or_insert_with(|| Sighting::first(cut_at, end));
+            let seen = self.seen.entry(replica.key()).or_insert_with(|| SourceWriteCheck::first(cut_at, end));
             let Some(offset) = seen.to_fetch(end) else { continue };
             let partition = FetchPartition::default().with_partition(replica.index).with_fetch_offset(offset);
             let partitions = vec![partition.with_partition_max_bytes(WATCH_BYTES.0)];
@@ -250,9 +255,9 @@ impl Watch {
                 };
                 let Some(seen) = self.seen.get_mut(&replica.key()) else { continue };
                 if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                    *seen = Sighting::SameBelow(*end);
+                    *seen = SourceWriteCheck::SameBelow(*end);
                 } else {
-                    seen.on_records(&data.records.unwrap_or_default(), &LogOf(replica));
+                    seen.on_records(&data.records.unwrap_or_default(), &ReplicaLog(replica));
                 }
             }
         }

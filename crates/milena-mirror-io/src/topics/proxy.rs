@@ -21,7 +21,7 @@ use milena_crds::{
     mirror::{MirrorPlan, Phase},
     settings::Config,
 };
-use milena_mirror::topics::{Listing, check_source, compare_listed, is_taken_by};
+use milena_mirror::topics::{Listing, check_source, compare_listed, selects_topic};
 use milena_node::{node::Node, topics};
 use tokio::{
     sync::OwnedRwLockReadGuard,
@@ -29,16 +29,16 @@ use tokio::{
 };
 
 use super::{
-    ask::{self, check, only, topic_name},
-    follow::{Pass, settings_changes},
+    follow::{ComparisonContext, config_changes},
     logs::Log,
+    requests::{self, check, only, topic_name},
 };
 use crate::{Mirror, Mirrors};
 
 /// Minimum time that a request may wait, even if the client sets a shorter timeout or none.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
 /// Polling interval while a change propagates.
-const LOOKS: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The first version of CreateTopics that can use the broker's default partition count and replication factor
 /// (KIP-464).
 const DEFAULTS_VERSION: i16 = 4;
@@ -46,28 +46,28 @@ const DEFAULTS_VERSION: i16 = 4;
 const DELETE_BY_ID_VERSION: i16 = 6;
 
 /// Proxies changes to one topic. A cutover waits until this value is dropped.
-pub struct TopicPassage {
+pub struct TopicProxy {
     mirror: Arc<Mirror>,
     plan: Arc<MirrorPlan>,
     source: Cluster,
     name: String,
     until: Instant,
-    _holds_cut: OwnedRwLockReadGuard<()>,
+    _delays_cutover: OwnedRwLockReadGuard<()>,
 }
 
 /// Returns the mirror whose source owns the topic with this name, or will own it after a failback.
-fn deciding<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
+fn owning_mirror<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
     let is_its = |plan: &MirrorPlan| {
         image.topic(name).is_none_or(|it| {
             it.mirror.as_deref() == Some(&plan.name) && (plan.phase == Phase::Returning || !it.is_cut_over())
         })
     };
-    image.mirrors.values().find(|plan| plan.phase != Phase::Here && is_taken_by(plan, name) && is_its(plan))
+    image.mirrors.values().find(|plan| plan.phase != Phase::Here && selects_topic(plan, name) && is_its(plan))
 }
 
 /// Converts an error for the client. It keeps the source's error code if there is one, and connection
 /// failures become retriable.
-fn refusal(error: Error) -> Refusal {
+fn client_error(error: Error) -> Refusal {
     let code = match &error {
         Error::Refused { error, .. } => ResponseError::try_from_code(error.code),
         Error::Unsupported { .. } | Error::Login { .. } | Error::Setting(_) => {
@@ -81,48 +81,49 @@ fn refusal(error: Error) -> Refusal {
     )
 }
 
-fn late(name: &str) -> Refusal {
-    let message = format!("Topic '{name}' was changed at the mirror's source, but the change has not been mirrored yet.");
+fn not_mirrored_yet(name: &str) -> Refusal {
+    let message = format!(
+        "Topic '{name}' was changed at the mirror's source, but the change has not been mirrored yet."
+    );
     Refusal::new(ResponseError::RequestTimedOut, message)
 }
 
-impl TopicPassage {
+impl TopicProxy {
     /// Returns a proxy for the topic, or `None` if this cluster owns it. During a cutover or failback, this
     /// waits for the outcome.
     ///
     /// # Errors
     /// Fails if the source is unreachable, or if `wait` expires.
-    pub async fn open(
-        mirrors: &Mirrors,
-        name: &str,
-        wait: Duration,
-    ) -> Result<Option<TopicPassage>, Refusal> {
+    pub async fn open(mirrors: &Mirrors, name: &str, wait: Duration) -> Result<Option<TopicProxy>, Refusal> {
         let until = Instant::now() + wait.max(SHORTEST_WAIT);
         loop {
             let view = mirrors.node.view();
-            let Some(wanted) = deciding(&view.image, name) else { return Ok(None) };
+            let Some(wanted) = owning_mirror(&view.image, name) else { return Ok(None) };
             if let Some(mirror) = mirrors.get(&wanted.name) {
                 // Lock before reading the phase, so that either the cutover's last comparison waits for this
                 // change or the change is not made.
-                let _holds_cut = mirror.passing_on.clone().read_owned().await;
+                let _delays_cutover = mirror.proxied_topic_changes.clone().read_owned().await;
                 let plan = mirror.plan();
                 if matches!(plan.phase, Phase::Following | Phase::Draining) {
-                    let source = mirror.source().await.map_err(refusal)?;
-                    return Ok(Some(TopicPassage {
+                    let source = mirror.source().await.map_err(client_error)?;
+                    return Ok(Some(TopicProxy {
                         mirror,
                         plan,
                         source,
                         name: name.to_owned(),
                         until,
-                        _holds_cut,
+                        _delays_cutover,
                     }));
                 }
             }
             if Instant::now() >= until {
-                let message = format!("KafkaMirror {} is in a cutover or failback. Nothing was changed; retry.", wanted.name);
+                let message = format!(
+                    "KafkaMirror {} is in a cutover or failback. Nothing was changed; retry.",
+                    wanted.name
+                );
                 return Err(Refusal::new(ResponseError::RequestTimedOut, message));
             }
-            sleep(LOOKS).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -138,7 +139,7 @@ impl TopicPassage {
     /// also refreshes the controller id.
     async fn listing(&self) -> Result<Listing, Refusal> {
         let listing =
-            Listing::of(&self.source.metadata(&Topics::Named(&[&self.name])).await.map_err(refusal)?);
+            Listing::of(&self.source.metadata(&Topics::Named(&[&self.name])).await.map_err(client_error)?);
         let checked = check_source(&self.plan, &self.node().view().image, &listing);
         checked.map_err(|trouble| Refusal::new(ResponseError::PolicyViolation, trouble.message))?;
         Ok(listing)
@@ -150,12 +151,18 @@ impl TopicPassage {
             let is_led = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
             topic.partition_count() >= partitions && (0..topic.partition_count()).all(is_led)
         };
-        let mut pause = LOOKS;
+        let mut pause = POLL_INTERVAL;
         loop {
             let (listing, view) = (self.listing().await?, self.node().view());
-            let pass = Pass { node: self.node(), plan: &self.plan, source: &self.source, listing: &listing };
+            let pass = ComparisonContext {
+                node: self.node(),
+                plan: &self.plan,
+                source: &self.source,
+                listing: &listing,
+            };
             let difference = compare_listed(&self.plan, &view.image, &listing, &self.name);
-            if let Some(trouble) = pass.add_missing(difference.as_slice()).await.map_err(refusal)?.pop() {
+            if let Some(trouble) = pass.add_missing(difference.as_slice()).await.map_err(client_error)?.pop()
+            {
                 return Err(Refusal::new(ResponseError::RequestTimedOut, trouble.message));
             }
             let served =
@@ -165,7 +172,7 @@ impl TopicPassage {
             }
             pause = (pause * 2).min(self.time_left());
             if pause.is_zero() {
-                return Err(late(&self.name));
+                return Err(not_mirrored_yet(&self.name));
             }
         }
     }
@@ -189,7 +196,7 @@ impl TopicPassage {
         }
         let version =
             self.source.controller().await.and_then(|it| it.version::<CreateTopicsRequest>(i16::MAX));
-        if version.map_err(refusal)? < DEFAULTS_VERSION {
+        if version.map_err(client_error)? < DEFAULTS_VERSION {
             let (config, brokers) =
                 (self.node().config(), i16::try_from(listing.brokers).unwrap_or(i16::MAX));
             if topic.num_partitions == -1 {
@@ -199,7 +206,7 @@ impl TopicPassage {
                 topic.replication_factor = config.default_replication_factor.min(brokers);
             }
         }
-        match ask::create_topic(&self.source, topic, validate_only).await.map_err(refusal) {
+        match requests::create_topic(&self.source, topic, validate_only).await.map_err(client_error) {
             Ok(()) if validate_only => Ok(None),
             Ok(()) => self.follow(1).await.map(Some),
             // The client is about to use the topic, so wait until it exists locally.
@@ -217,11 +224,14 @@ impl TopicPassage {
     /// Returns the source's error, such as `UNKNOWN_TOPIC_OR_PARTITION`, or `REQUEST_TIMED_OUT`.
     pub async fn ensure(&self) -> Result<Arc<Topic>, Refusal> {
         self.listing().await?;
-        let response =
-            self.source.ask_any(&ask::metadata_of([&*self.name], true), i16::MAX).await.map_err(refusal)?;
+        let response = self
+            .source
+            .ask_any(&requests::metadata_of([&*self.name], true), i16::MAX)
+            .await
+            .map_err(client_error)?;
         match only(response.topics)
             .and_then(|topic| check(topic.error_code, None, &self.name))
-            .map_err(refusal)
+            .map_err(client_error)
         {
             Err(refusal) if refusal.code != ResponseError::LeaderNotAvailable => Err(refusal),
             _ => self.follow(1).await,
@@ -234,7 +244,7 @@ impl TopicPassage {
     /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn grow(&self, count: i32, validate_only: bool) -> Result<(), Refusal> {
         self.listing().await?;
-        ask::grow_topic(&self.source, &self.name, count, validate_only).await.map_err(refusal)?;
+        requests::grow_topic(&self.source, &self.name, count, validate_only).await.map_err(client_error)?;
         if validate_only { Ok(()) } else { self.follow(count).await.map(drop) }
     }
 
@@ -245,22 +255,24 @@ impl TopicPassage {
     pub async fn delete(&self, topic: &Topic) -> Result<(), Refusal> {
         let listing = self.listing().await?;
         if listing.topic(&self.name).is_none() || listing.origin_of(topic).is_some() {
-            let controller = self.source.controller().await.map_err(refusal)?;
+            let controller = self.source.controller().await.map_err(client_error)?;
             let (request, name) = (DeleteTopicsRequest::default(), topic_name(&self.name));
-            let request = match controller.version::<DeleteTopicsRequest>(i16::MAX).map_err(refusal)? {
+            let request = match controller.version::<DeleteTopicsRequest>(i16::MAX).map_err(client_error)? {
                 DELETE_BY_ID_VERSION.. => {
                     request.with_topics(vec![DeleteTopicState::default().with_name(Some(name))])
                 }
                 _ => request.with_topic_names(vec![name]),
             };
-            let response = controller.ask(&request.with_timeout_ms(ask::change_timeout_ms()), i16::MAX).await;
-            let answer = response.and_then(|response| only(response.responses)).map_err(refusal)?;
+            let response =
+                controller.ask(&request.with_timeout_ms(requests::change_timeout_ms()), i16::MAX).await;
+            let answer = response.and_then(|response| only(response.responses)).map_err(client_error)?;
             if answer.error_code != ResponseError::UnknownTopicOrPartition.code() {
-                check(answer.error_code, answer.error_message.as_deref(), &self.name).map_err(refusal)?;
+                check(answer.error_code, answer.error_message.as_deref(), &self.name)
+                    .map_err(client_error)?;
             }
             // While a source broker still lists the topic, the mirror would re-create it locally.
             while self.listing().await?.origin_of(topic).is_some() && !self.time_left().is_zero() {
-                sleep(LOOKS).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         topics::delete(self.node(), topic.id, self.time_left()).await
@@ -273,8 +285,9 @@ impl TopicPassage {
     /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn delete_records(&self, index: i32, offset: i64) -> Result<i64, Refusal> {
         let listing = self.listing().await?;
-        let log = listing.topic(&self.name).map(|listed| Log::there(&self.source, &self.name, listed, index));
-        let Some(Ok(Log::There(_, place))) = log else {
+        let log =
+            listing.topic(&self.name).map(|listed| Log::at_source(&self.source, &self.name, listed, index));
+        let Some(Ok(Log::Source(_, place))) = log else {
             return Err(Refusal::new(
                 ResponseError::LeaderNotAvailable,
                 "The partition has no leader at the source.",
@@ -285,11 +298,11 @@ impl TopicPassage {
             DeleteRecordsTopic::default().with_name(topic_name(&self.name)).with_partitions(vec![partition]);
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![topic])
-            .with_timeout_ms(ask::change_timeout_ms());
+            .with_timeout_ms(requests::change_timeout_ms());
         let response = self.source.ask(place.leader, &request, i16::MAX).await;
         let answer =
-            response.and_then(|response| only(only(response.topics)?.partitions)).map_err(refusal)?;
-        check(answer.error_code, None, &self.name).map(|()| answer.low_watermark).map_err(refusal)
+            response.and_then(|response| only(only(response.topics)?.partitions)).map_err(client_error)?;
+        check(answer.error_code, None, &self.name).map(|()| answer.low_watermark).map_err(client_error)
     }
 
     /// Proxies a config change, and returns the changes made. `changes` computes them from the topic's
@@ -303,26 +316,26 @@ impl TopicPassage {
         validate_only: bool,
     ) -> Result<ConfigChanges, Refusal> {
         self.listing().await?;
-        let mut theirs = ask::settings_of(&self.source, &self.name).await.map_err(refusal)?;
+        let mut theirs = requests::configs_of(&self.source, &self.name).await.map_err(client_error)?;
         let changes = changes(&theirs.own())?;
-        ask::alter_settings(&self.source, &self.name, (&theirs, &changes), validate_only)
+        requests::alter_configs(&self.source, &self.name, (&theirs, &changes), validate_only)
             .await
-            .map_err(refusal)?;
+            .map_err(client_error)?;
         if validate_only {
             return Ok(changes);
         }
         self.follow(1).await?;
         while !self.time_left().is_zero() {
-            theirs = ask::settings_of(&self.source, &self.name).await.map_err(refusal)?;
+            theirs = requests::configs_of(&self.source, &self.name).await.map_err(client_error)?;
             if let Some(topic) = self.node().view().image.topic(&self.name).filter(|_| theirs.shows(&changes))
             {
-                match settings_changes(self.node(), topic, &theirs) {
+                match config_changes(self.node(), topic, &theirs) {
                     (left, _) if left.is_empty() => return Ok(changes),
                     (left, _) => self.node().control.alter_topic(&self.name, left).await?,
                 }
             }
-            sleep(LOOKS).await;
+            sleep(POLL_INTERVAL).await;
         }
-        Err(late(&self.name))
+        Err(not_mirrored_yet(&self.name))
     }
 }

@@ -6,7 +6,7 @@ use milena_records::{
     TRANSACTIONAL_BIT, TimestampType, increment_sequence,
 };
 
-use super::{Kind, Piece, Run};
+use super::{LogSlice, Run, RunKind};
 
 /// Maximum decompressed size of a batch, in bytes.
 pub(super) const MAX_RECORDS_BYTES: usize = 100 << 20;
@@ -97,22 +97,22 @@ fn rebuild(run: &Run<'_>) -> Result<Bytes, RecordsError> {
 }
 
 /// Returns the contiguous runs of `piece`, starting at offset `from`.
-pub(super) fn runs(piece: Piece<'_>, from: i64) -> impl Iterator<Item = Result<Run<'_>, RecordsError>> {
+pub(super) fn runs(piece: LogSlice<'_>, from: i64) -> impl Iterator<Item = Result<Run<'_>, RecordsError>> {
     Batches::new(piece.batches).flat_map(move |batch| match batch.and_then(|it| runs_of(it, piece, from)) {
         Ok(runs) => runs.into_iter().map(Ok).collect(),
         Err(error) => vec![Err(error)],
     })
 }
 
-fn runs_of<'a>(batch: Batch<'a>, piece: Piece<'_>, from: i64) -> Result<Vec<Run<'a>>, RecordsError> {
+fn runs_of<'a>(batch: Batch<'a>, piece: LogSlice<'_>, from: i64) -> Result<Vec<Run<'a>>, RecordsError> {
     let header = &batch.header;
     let mut aborted = piece.aborted.iter().filter(|(id, _)| *id == header.producer_id);
     let kind = if header.is_control() {
-        Kind::Marker
+        RunKind::Marker
     } else if header.is_transactional() && aborted.any(|(_, offsets)| offsets.contains(&header.base_offset)) {
-        Kind::Aborted
+        RunKind::Aborted
     } else {
-        Kind::Visible
+        RunKind::Visible
     };
     let wanted = from.max(header.base_offset)..header.next_offset().min(piece.end);
     if wanted.is_empty() {

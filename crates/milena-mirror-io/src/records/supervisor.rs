@@ -9,7 +9,7 @@ use std::{
 
 use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
 use milena_mirror::{
-    records::{Ends, Fault, Faults, Readiness},
+    records::{EndOffsets, Fault, Faults, Readiness},
     topics::claims::may_fetch,
 };
 use milena_node::throttle::UNLIMITED;
@@ -18,9 +18,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::{
-    Mirror,
+    Mirror, monotonic_ms,
     slot::{Slot, Status},
-    steady_ms,
 };
 
 /// Name of this task in the mirror's report.
@@ -29,7 +28,7 @@ pub(super) const PART: &str = "records";
 /// Interval between reports: normally, and while clients wait for a cutover or failback.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
 /// Delay after a view change, so that a burst of changes is handled at once.
-const GATHER: Duration = Duration::from_millis(2);
+const DEBOUNCE: Duration = Duration::from_millis(2);
 /// Time in milliseconds during which open transactions may still add partitions after a failback round
 /// starts.
 const LAST_PARTITIONS_MS: i64 = 500;
@@ -56,52 +55,52 @@ fn is_of_mirror(mirror: &Mirror, view: &View, replica: &Partition) -> bool {
 }
 
 /// Maintains the slots until the task is dropped.
-pub(super) async fn keep_slots(mirror: Arc<Mirror>) {
+pub(super) async fn supervise_slots(mirror: Arc<Mirror>) {
     let (mut plans, mut views) = (mirror.plan_changes(), mirror.node.view_changes());
-    let mut keeper = Keeper {
+    let mut supervisor = Supervisor {
         mirror,
         returning_since: None,
         held: Vec::new(),
         shown: BTreeSet::new(),
-        told: BTreeSet::new(),
+        logged: BTreeSet::new(),
     };
     loop {
         let plan = plans.borrow_and_update().clone();
         views.mark_unchanged();
-        let view = keeper.mirror.node.view();
-        keeper.share_rate(&plan, &view);
-        keeper.follow_leaders(&plan, &view);
-        keeper.hold_writes(&plan, &view);
-        keeper.report(&plan);
+        let view = supervisor.mirror.node.view();
+        supervisor.share_rate(&plan, &view);
+        supervisor.follow_leaders(&plan, &view);
+        supervisor.hold_writes(&plan, &view);
+        supervisor.report(&plan);
         drop(view);
         let clients_wait = matches!(plan.phase, Phase::Holding | Phase::Returning);
         tokio::select! {
             () = sleep(if clients_wait { INTERVAL.1 } else { INTERVAL.0 }) => {}
             Ok(()) = plans.changed() => {}
-            Ok(()) = views.changed() => sleep(GATHER).await,
+            Ok(()) = views.changed() => sleep(DEBOUNCE).await,
         }
     }
 }
 
-struct Keeper {
+struct Supervisor {
     mirror: Arc<Mirror>,
     returning_since: Option<i64>,
     held: Vec<Arc<Partition>>,
     /// Topics that currently have metrics.
     shown: BTreeSet<Arc<str>>,
     /// Reasons of the current troubles, which have already been logged.
-    told: BTreeSet<String>,
+    logged: BTreeSet<String>,
 }
 
-impl Drop for Keeper {
+impl Drop for Supervisor {
     fn drop(&mut self) {
         self.mirror.records.slots.write().drain().for_each(|(_, slot)| slot.close());
         self.held.iter().for_each(|replica| replica.hold_writes(Hold::Nothing));
-        self.show(&BTreeMap::new());
+        self.update_metrics(&BTreeMap::new());
     }
 }
 
-impl Keeper {
+impl Supervisor {
     fn follow_leaders(&self, plan: &MirrorPlan, view: &View) {
         let (records, name) = (&self.mirror.records, &self.mirror.name);
         let follows = |replica: &Partition| {
@@ -154,7 +153,7 @@ impl Keeper {
             stays
         });
         if plan.phase == Phase::Returning {
-            let now = steady_ms();
+            let now = monotonic_ms();
             let lasts = now - *self.returning_since.get_or_insert(now);
             let hold = if lasts < LAST_PARTITIONS_MS { Hold::Plain } else { Hold::All };
             self.held = replicas_of(&self.mirror, view).cloned().collect();
@@ -170,7 +169,7 @@ impl Keeper {
     }
 
     fn report(&mut self, plan: &MirrorPlan) {
-        let (records, now) = (&self.mirror.records, steady_ms());
+        let (records, now) = (&self.mirror.records, monotonic_ms());
         let (mut report, mut faults) = (PartReport::default(), Faults::default());
         let mut topics = BTreeMap::<Arc<str>, (Lag, i64)>::new();
         let mut slots = records.slots();
@@ -183,7 +182,8 @@ impl Keeper {
             let mut fault = fault_of(slot, &status, now);
             if status.loss.is_some() || fault.as_ref().is_some_and(Fault::is_loss) {
                 report.topics.diverged.insert(replica.topic_id, replica.index);
-            } else if status.sure_route().is_some() && plan.diverged.contains(replica.topic_id, replica.index)
+            } else if status.verified_route().is_some()
+                && plan.diverged.contains(replica.topic_id, replica.index)
             {
                 report.topics.recovered.insert(replica.topic_id, replica.index);
             }
@@ -208,14 +208,14 @@ impl Keeper {
             }
             fault.iter().for_each(|fault| faults.add(&replica.topic, replica.index, fault));
             report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
-            let source_start = status.sure_route().map(|_| status.source_start);
+            let source_start = status.verified_route().map(|_| status.source_start);
             drop(status);
             // Apply the source's log start offset again, because followers may not have reached it when it
             // was reported.
             source_start.into_iter().for_each(|start| replica.follow_log_start(start));
         }
         if has_silent_link {
-            records.doubt_leaders();
+            records.refresh_leaders();
         }
         for (topic, index, offset) in records.written.lock().iter().filter(|_| plan.phase == Phase::Here) {
             faults.add(topic, *index, &Fault::WrittenAfterCut { offset: *offset });
@@ -223,15 +223,15 @@ impl Keeper {
         report.lag = topics.iter().map(|(topic, (lag, _))| (topic.to_string(), *lag)).collect();
         report.blockers.dedup();
         report.troubles = faults.troubles();
-        for trouble in report.troubles.iter().filter(|trouble| !self.told.contains(&trouble.reason)) {
+        for trouble in report.troubles.iter().filter(|trouble| !self.logged.contains(&trouble.reason)) {
             warn!(mirror = %self.mirror.name, reason = trouble.reason, "{}", trouble.message);
         }
-        self.told = report.troubles.iter().map(|trouble| trouble.reason.clone()).collect();
-        self.show(&topics);
+        self.logged = report.troubles.iter().map(|trouble| trouble.reason.clone()).collect();
+        self.update_metrics(&topics);
         self.mirror.note(PART, plan, report);
     }
 
-    fn show(&mut self, topics: &BTreeMap<Arc<str>, (Lag, i64)>) {
+    fn update_metrics(&mut self, topics: &BTreeMap<Arc<str>, (Lag, i64)>) {
         let (metrics, name) = (&self.mirror.node.metrics.mirrors, &self.mirror.name);
         self.shown
             .iter()
@@ -249,17 +249,19 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     let silent = link.filter(|link| link.waits_for(now) > SILENT_MS).map(|link| {
         Fault::Unreachable(format!("source broker {} does not respond, or is very slow", link.broker))
     });
-    if let Some(since) = status.unsure_since {
+    if let Some(since) = status.unverified_since {
         let lasts = now - since > GRACE_MS;
         let shorter = status.lag.source_end().filter(|there| lasts && link.is_some() && *there < end);
         // A local leader election also makes an append fail, so storage faults get the grace period too.
-        let is_news = |fault: &&Fault| lasts || !(fault.may_pass() || matches!(fault, Fault::Storage(_)));
+        let should_report =
+            |fault: &&Fault| lasts || !(fault.is_transient() || matches!(fault, Fault::Storage(_)));
         return (status.loss.clone())
             .or(shorter.map(|there| Fault::Shorter { there, here: end }))
-            .or_else(|| status.fault.as_ref().filter(is_news).cloned())
+            .or_else(|| status.fault.as_ref().filter(should_report).cloned())
             .or(silent);
     }
-    let is_withheld = |since: i64| link.is_some_and(|link| link.roomy_at() - since > WITHHELD_MS);
+    let is_withheld =
+        |since: i64| link.is_some_and(|link| link.had_spare_capacity_at() - since > WITHHELD_MS);
     if status.lag.stuck_since().is_some_and(is_withheld) {
         return Some(Fault::Withheld { offset: end });
     }
@@ -272,7 +274,7 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
 fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
     let (reader, committed) = (replica.reader(), replica.high_watermark());
     let first = reader.last_stable_offset(committed);
-    let has_all = status.unsure_since.is_none() && status.lag.source_end() == Some(committed);
+    let has_all = status.unverified_since.is_none() && status.lag.source_end() == Some(committed);
     let has_ended = has_all && (status.source_start..status.source_stable.min(committed)).contains(&first);
     status.undecided =
         status.undecided.filter(|(offset, _)| *offset == first).or(has_ended.then_some((first, now)));
@@ -284,5 +286,5 @@ fn readiness(slot: &Slot, status: &Status, plan: &MirrorPlan, now: i64) -> Readi
     let checked = status.checked_end.filter(|(round, _)| *round == plan.round);
     let stable = checked.map_or(-1, |(_, end)| end.min(slot.replica.high_watermark()));
     let of_others = status.of_others.map(|(end, at)| (end, now - at));
-    Ends { asked, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }.readiness()
+    EndOffsets { asked, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }.readiness()
 }

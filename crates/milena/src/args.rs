@@ -160,14 +160,14 @@ pub enum Command {
     #[command(visible_alias = "disks")]
     LogDirs(log_dirs::Args),
     /// Show and change settings of topics, brokers and groups, with their defaults
-    #[command(visible_alias = "config", after_help = settings::EXAMPLES)]
-    Settings(settings::Args),
+    #[command(visible_alias = "config", alias = "settings", after_help = settings::EXAMPLES)]
+    Configs(settings::Args),
     /// List users that log in with a password, make and delete them
     #[command(visible_alias = "user", after_help = users::EXAMPLES)]
     Users(users::Args),
     /// List rights (ACLs), grant and remove them
-    #[command(visible_aliases = ["right", "acls"], after_help = rights::EXAMPLES)]
-    Rights(rights::Args),
+    #[command(visible_alias = "acl", aliases = ["rights", "right"], after_help = rights::EXAMPLES)]
+    Acls(rights::Args),
     /// List quotas of users and clients, set and remove them
     #[command(visible_alias = "quota", after_help = quotas::EXAMPLES)]
     Quotas(quotas::Args),
@@ -219,14 +219,14 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StillAfter {
     /// A group stands still once a record has waited so long for it [default: 1m]
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| units::parse_duration(text).ok_or("a time such as 30s or 10m is expected"))]
-    still_after: Option<i64>,
+    #[arg(long, alias = "still-after", value_name = "TIME", value_parser = |text: &str| units::parse_duration(text).ok_or("a time such as 30s or 10m is expected"))]
+    stalled_after: Option<i64>,
 }
 
 impl StillAfter {
     /// What looks at groups with that measure.
     pub fn group_watch(self) -> GroupWatch {
-        self.still_after.map(GroupWatch::new).unwrap_or_default()
+        self.stalled_after.map(GroupWatch::new).unwrap_or_default()
     }
 }
 
@@ -245,6 +245,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn earlier_spellings_are_hidden_aliases() {
+        let parse = |line: &str| {
+            let words = std::iter::once("milena").chain(line.split(' ')).map(Into::into).collect();
+            let parsed = Args::try_parse_from(in_order(words));
+            format!("{:?}", parsed.unwrap_or_else(|error| panic!("{line}: {error}")))
+        };
+        for (old, new) in [
+            ("rights", "acls"),
+            ("get rights", "get acls"),
+            ("right allow User:a read topic/t", "acl allow User:a read topic/t"),
+            ("rights --user User:a --on topic/t", "acls --principal User:a --resource topic/t"),
+            ("settings topic/t", "configs topic/t"),
+            ("settings set topic/t retention.ms=1", "config set topic/t retention.ms=1"),
+            ("mirror cut m --without-source", "mirror cutover m --without-source"),
+            ("mirror back m", "mirror failback m"),
+            ("health --still-after 5m", "health --stalled-after 5m"),
+            ("groups --still-after 5m", "groups --stalled-after 5m"),
+            ("groups describe g --still-after 5m", "groups describe g --stalled-after 5m"),
+            ("convert --login admin", "convert --user admin"),
+        ] {
+            assert_eq!(parse(old), parse(new), "{old}");
+        }
+        let reference = crate::reference::markdown(&Args::command());
+        for hidden in ["rights`", "settings`", "cut`", " back`", "`--still-after", "`--login", "`--on"] {
+            assert!(!reference.contains(hidden), "{hidden}");
+        }
+    }
+    
+    #[test]
     fn the_command_line_is_consistent() {
         Args::command().debug_assert();
     }
@@ -255,13 +284,13 @@ mod tests {
         assert!(matches!(parse(&["topics", "orders*"]).unwrap().command, Command::Topics(_)));
         for words in [
             &["topics", "create", "a", "--set", "retention.ms=1"][..],
-            &["settings", "set", "topic/a", "retention.ms=7d"],
+            &["configs", "set", "topic/a", "retention.ms=7d"],
             &["topics", "-o", "wide", "--sort", "-size"],
             &["consume", "a", "b*", "--limit", "3"],
             &["consume", "a", "-f", "--from", "-5"],
             &["-b", "x:1", "groups", "-o", "json"],
             &["groups", "reset", "g", "--by", "-10", "--yes"],
-            &["rights", "allow", "User:alice", "read", "topic/orders"],
+            &["acls", "allow", "User:alice", "read", "topic/orders"],
         ] {
             if let Err(error) = parse(words) {
                 panic!("{words:?}: {error}");
@@ -269,7 +298,7 @@ mod tests {
         }
         let described = parse(&["topics", "-o", "json", "describe", "a"]).unwrap();
         assert!(format!("{described:?}").contains("Describe"), "{described:?}");
-        assert!(parse(&["settings"]).is_err(), "it has to be said whose");
+        assert!(parse(&["configs"]).is_err(), "the resource is required");
         let wrong = milena_admin::typed::without_secrets(
             parse(&["-X", "sasl.password: s3cret", "topics"]).unwrap_err(),
         )

@@ -70,7 +70,7 @@ pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> D
         match ["topic", "topics", "group", "groups", "of"].into_iter().find(is_at_cursor) {
             Some("topic" | "topics") => (Some(""), None),
             Some("group" | "groups") => (None, Some("")),
-            Some(_) if matches.subcommand_name() == Some("settings") => (Some("topic/"), Some("group/")),
+            Some(_) if matches.subcommand_name() == Some("configs") => (Some("topic/"), Some("group/")),
             _ => return Ok(()),
         };
     let write = async {

@@ -9,6 +9,8 @@ mod input;
 #[cfg_attr(not(feature = "kubernetes"), path = "no_kubernetes.rs")]
 mod kubernetes;
 mod output;
+#[cfg(test)]
+mod reference;
 
 use std::{env, fmt, io, process::ExitCode};
 

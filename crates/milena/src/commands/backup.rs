@@ -126,7 +126,7 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
     }
     let table = |moments: &[Summary], _| {
         let mut table = Table::new(&[
-            "MOMENT",
+            "RESTORE POINT",
             ">TOPICS",
             ">WITH RECORDS",
             ">PARTITIONS",

@@ -23,7 +23,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
     }
     let away = cluster.brokers_away(&topics, &brokers).await;
     let table = |brokers: &[Broker], _| {
-        let mut table = Table::new(&[">ID", "ADDRESS", "RACK", ">LEADS", ">REPLICAS"]);
+        let mut table = Table::new(&[">ID", "ADDRESS", "RACK", ">LEADERS", ">REPLICAS"]);
         let mut row = |id, address: Cell, rack| {
             let count = |of: &HashMap<i32, i32>| of.get(&id).copied().unwrap_or(0).into();
             table.row([id.into(), address, Cell::maybe(rack), count(&leads), count(&holds)]);

@@ -22,7 +22,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
         return list_members(cluster, out).await;
     };
     let table = |clients: &[ConnectedClient], wide: bool| {
-        let mut titles = vec!["ADDRESS", "CLIENT", "LOGIN", "SINCE", ">BROKER"];
+        let mut titles = vec!["ADDRESS", "CLIENT", "USER", "SINCE", ">BROKER"];
         titles.extend(["LISTENER", "SOFTWARE"].iter().filter(|_| wide));
         let mut table = Table::new(&titles);
         for client in clients {
@@ -57,7 +57,7 @@ async fn list_members(cluster: &Cluster, out: &mut Out) -> Done {
         return Ok(());
     }
     let table = |clients: &[GroupMember], _| {
-        let mut table = Table::new(&["CLIENT", "HOST", "GROUP", "READS"]);
+        let mut table = Table::new(&["CLIENT", "HOST", "GROUP", "ASSIGNMENT"]);
         for GroupMember { group, member } in clients {
             let reads =
                 member.partitions.iter().map(|it| format!("{}:{}", it.topic, super::ids(&it.partitions)));

@@ -41,8 +41,8 @@ pub struct Args {
     #[arg(short = 'f', long = "filename", value_name = "FILE", hide = true)]
     named: Vec<PathBuf>,
     /// The KafkaUser of Strimzi as which the mirror logs in [default: a super user, else milena-mirror]
-    #[arg(long, value_name = "USER")]
-    login: Option<String>,
+    #[arg(long, alias = "login", value_name = "USER")]
+    user: Option<String>,
 }
 
 pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> Done {
@@ -60,7 +60,7 @@ pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> Done {
         namespace: connect.namespace.clone(),
         source: connect.bootstrap_server.clone(),
         client,
-        login: args.login.clone(),
+        login: args.user.clone(),
         read_file: Some(|path| {
             Some(read_file(Some(Path::new(path)).filter(|path| path.is_file())?).ok()?.bytes)
         }),

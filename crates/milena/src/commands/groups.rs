@@ -137,7 +137,7 @@ pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
     let with_time = wide || groups.iter().any(|it| it.standing.behind_ms >= Some(GroupWatch::STILL_AFTER_MS));
     let with_notes = groups.iter().any(|it| note(&it.standing).is_some());
     let mut titles = vec!["NAME", "STATE", ">LAG"];
-    titles.extend(["KIND", "PROTOCOL", ">COORDINATOR"].iter().filter(|_| wide));
+    titles.extend(["TYPE", "PROTOCOL", ">COORDINATOR"].iter().filter(|_| wide));
     titles.extend(with_time.then_some(">BEHIND"));
     titles.extend(with_notes.then_some("NOTE"));
     let mut table = Table::new(&titles);

@@ -105,7 +105,7 @@ fn name(ailing: &Ailing) -> String {
 }
 
 fn table(ailing: &[Ailing]) -> Table {
-    let mut table = Table::new(&["TOPIC", ">PARTITION", "STATE", ">LEADER", "REPLICAS", "IN SYNC", "WHY"]);
+    let mut table = Table::new(&["TOPIC", ">PARTITION", "STATE", ">LEADER", "REPLICAS", "ISR", "REASON"]);
     for ailing in ailing {
         let state = match ailing.condition {
             Condition::Offline => Cell::styled("offline", Style::Bad),

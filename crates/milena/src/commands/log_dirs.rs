@@ -37,7 +37,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let (topics, brokers) = (cluster.topics().await?, cluster.brokers().await?);
     let away = cluster.brokers_away(&topics, &brokers).await;
     let table = |dirs: &[LogDir], _| {
-        let mut table = Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">OF"]);
+        let mut table = Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">TOTAL"]);
         for dir in dirs {
             let state = match &dir.error {
                 None => Cell::styled("ok", Style::Good),

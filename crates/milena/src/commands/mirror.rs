@@ -44,7 +44,8 @@ enum Action {
         watch: bool,
     },
     /// Have this cluster take the records, and wait until it does
-    Cut {
+    #[command(alias = "cut")]
+    Cutover {
         #[command(flatten)]
         order: cut::Args,
         /// For disasters: do not wait for the records that only the source has
@@ -54,18 +55,19 @@ enum Action {
         leave: Leave,
     },
     /// Have the source take the records again, and wait until it does
-    Back(cut::Args),
+    #[command(alias = "back")]
+    Failback(cut::Args),
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     match args.action {
         None => list(args.name.as_deref(), cluster, out).await,
         Some(Action::Describe { name, watch }) => describe::run(name.as_deref(), watch, cluster, out).await,
-        Some(Action::Cut { order, without_source, leave }) => {
+        Some(Action::Cutover { order, without_source, leave }) => {
             let kind = if without_source { MirrorOrder::CutWithoutSource } else { MirrorOrder::Cut };
             cut::run(&order, kind, leave.yes, cluster, out).await
         }
-        Some(Action::Back(order)) => cut::run(&order, MirrorOrder::Back, true, cluster, out).await,
+        Some(Action::Failback(order)) => cut::run(&order, MirrorOrder::Back, true, cluster, out).await,
     }
 }
 
@@ -115,7 +117,7 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> Done {
 
 fn table(mirrors: &[Mirror], wide: bool) -> Table {
     let mut titles = vec!["NAME", "SERVING", "STATE", ">TOPICS", ">LAG", ">BEHIND", "SOURCE"];
-    titles.extend(["WANTED", "PHASE", "MESSAGE"].iter().filter(|_| wide));
+    titles.extend(["DESIRED", "PHASE", "MESSAGE"].iter().filter(|_| wide));
     let mut table = Table::new(&titles);
     for mirror in mirrors {
         let style = if mirror.is_ready() { Style::Good } else { Style::Warn };

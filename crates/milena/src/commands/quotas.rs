@@ -73,7 +73,7 @@ async fn list(cluster: &Cluster, out: &mut Out) -> Done {
         return Ok(());
     }
     let table = |quotas: &[Quotas], _| {
-        let mut table = Table::new(&["OF", "LIMIT", ">VALUE"]);
+        let mut table = Table::new(&["ENTITY", "QUOTA", ">VALUE"]);
         for Quotas { of, limits } in quotas {
             for (name, value) in limits {
                 let whole = format!("{value:.0}").parse().ok().filter(|_| name.ends_with("byte_rate"));

@@ -27,11 +27,11 @@ all that begin so.";
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
     /// Only those of a user, like User:alice
-    #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
-    user: Option<String>,
+    #[arg(long, alias = "user", value_name = "PRINCIPAL", value_parser = principal)]
+    principal: Option<String>,
     /// Only those that apply to this, like topic/orders
-    #[arg(long, value_name = "OF", value_parser = target)]
-    on: Option<Target>,
+    #[arg(long, alias = "on", value_name = "RESOURCE", value_parser = target)]
+    resource: Option<Target>,
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -125,8 +125,8 @@ impl Named {
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     match args.action {
         None => {
-            let (kind, name) = args.on.map(|target| (target.kind, target.name)).unzip();
-            let rights = cluster.rights(&RightFilter { principal: args.user, kind, name }).await?;
+            let (kind, name) = args.resource.map(|target| (target.kind, target.name)).unzip();
+            let rights = cluster.rights(&RightFilter { principal: args.principal, kind, name }).await?;
             if rights.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
                 eprintln!("No rights are granted.");
                 return Ok(());
@@ -181,11 +181,11 @@ fn on(right: &Right) -> String {
 }
 
 fn table(rights: &[Right]) -> Table {
-    let mut table = Table::new(&["WHO", "MAY", "OPERATION", "ON", "FROM HOST"]);
+    let mut table = Table::new(&["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"]);
     for right in rights {
         table.row([
             right.principal.as_str().into(),
-            if right.allowed { "yes".into() } else { Cell::styled("no", Style::Bad) },
+            if right.allowed { "allow".into() } else { Cell::styled("deny", Style::Bad) },
             right.operation.name().into(),
             on(right).into(),
             right.host.as_str().into(),

@@ -104,7 +104,7 @@ async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, 
         _ => {}
     }
     let table = |settings: &[Setting], _| {
-        let mut table = Table::new(&["NAME", "VALUE", "DEFAULT", "SET BY"]);
+        let mut table = Table::new(&["NAME", "VALUE", "DEFAULT", "SOURCE"]);
         for setting in settings {
             let style = if setting.is_changed() { Style::Warn } else { Style::Plain };
             table.row([

@@ -11,6 +11,28 @@ use super::escape;
 const COLUMN_GAP: usize = 3;
 /// No column of text becomes narrower.
 const MIN_COLUMN_WIDTH: usize = 10;
+/// Column titles of earlier releases, which `--sort` still accepts, and their current titles.
+const RENAMED_COLUMNS: &[(&str, &str)] = &[
+    ("FROM HOST", "HOST"),
+    ("GOES", "EXPIRES"),
+    ("IN SYNC", "ISR"),
+    ("KIND", "TYPE"),
+    ("LEADS", "LEADERS"),
+    ("LIMIT", "QUOTA"),
+    ("LOGIN", "USER"),
+    ("MAY", "PERMISSION"),
+    ("MOMENT", "RESTORE POINT"),
+    ("OF", "ENTITY"),
+    ("OF", "TOTAL"),
+    ("ON", "RESOURCE"),
+    ("READS", "ASSIGNMENT"),
+    ("REFERRED TO BY", "REFERENCED BY"),
+    ("REFERS TO", "REFERENCES"),
+    ("SET BY", "SOURCE"),
+    ("WANTED", "DESIRED"),
+    ("WHO", "PRINCIPAL"),
+    ("WHY", "REASON"),
+];
 
 /// How a cell looks where there are colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,7 +134,9 @@ impl Table {
     /// The columns, where there is no such one.
     pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
-        let is_meant = |column: &Column| column.title.eq_ignore_ascii_case(&title.replace(['-', '_'], " "));
+        let name = title.replace(['-', '_'], " ").to_ascii_uppercase();
+        let is_meant =
+            |column: &Column| column.title == name || RENAMED_COLUMNS.contains(&(name.as_str(), column.title));
         let Some(place) = self.columns.iter().position(is_meant) else {
             let titles: Vec<String> = self.columns.iter().map(|column| column.title.to_lowercase()).collect();
             return Err(format!("--sort: there is no column {title:?}; there are {}", titles.join(", ")));
@@ -243,6 +267,16 @@ mod tests {
         assert!(written(&table, None, true).contains("\x1b[31mbad\\u{1b}[2J\x1b[0m"));
     }
 
+    #[test]
+    fn sort_accepts_earlier_column_titles() {
+        for (old, new) in RENAMED_COLUMNS {
+            let mut table = Table::new(&[new]);
+            table.row(["b".into()]);
+            table.row(["a".into()]);
+            assert_eq!(table.order(&old.to_lowercase().replace(' ', "-")), Ok(vec![1, 0]), "{old}");
+        }
+    }
+    
     #[test]
     fn rows_are_in_the_order_of_a_column() {
         let mut table = Table::new(&["NAME", ">SIZE"]);

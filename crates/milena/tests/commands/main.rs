@@ -368,7 +368,7 @@ fn quotas_and_transactions_are_listed() {
     let mut quotas = columns(&done(&broker, &["quotas"], ""));
     quotas.sort_unstable();
     let expected = [
-        "OF LIMIT VALUE",
+        "ENTITY QUOTA VALUE",
         "client/* consumer_byte_rate 2.0 KiB/s",
         "user/alice,client/app producer_byte_rate 1.0 MiB/s",
         "user/alice,client/app request_percentage 12.5",

@@ -143,7 +143,7 @@ fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mu
 fn progress(progress: &[&Progress], is_share: bool, with_reasons: bool) -> Table {
     let stands_at = if is_share { ">START" } else { ">COMMITTED" };
     let mut titles = vec!["TOPIC", ">PARTITION", stands_at, ">END", ">LAG", "CLIENT"];
-    titles.extend([">BEHIND", "WHY"].iter().filter(|_| with_reasons));
+    titles.extend([">BEHIND", "REASON"].iter().filter(|_| with_reasons));
     let mut table = Table::new(&titles);
     for it in progress {
         let lag = match it.lag {

@@ -23,7 +23,7 @@ fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
         return Ok(());
     }
     rows.sort_by_key(|(_, records)| std::cmp::Reverse(records.deliveries));
-    let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST", ">LAST", "STATE", ">DELIVERED", "CLIENT"]);
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST", ">LAST", "STATE", ">DELIVERIES", "CLIENT"]);
     for (at, records) in rows {
         let holder = group.members.iter().find(|member| Some(&member.id) == records.member.as_ref());
         table.row([
@@ -49,7 +49,7 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
         }
         None => out.say(&format!("{head}, the newest first:"))?,
     }
-    let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERED", "WHEN", "WHY"]);
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERIES", "TIME", "REASON"]);
     for letter in &letters.newest {
         table.row([
             letter.topic.as_str().into(),

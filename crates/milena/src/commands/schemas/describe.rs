@@ -46,7 +46,7 @@ pub async fn describe(registry: &Registry, cluster: Option<&Cluster>, subject: &
         let groups = if topic.groups.is_empty() { "no group".to_owned() } else { topic.groups.join(", ") };
         out.say(&format!("Topic:         {}, read by {groups}", topic.topic))?;
     }
-    let mut table = Table::new(&[">VERSION", ">ID", "TYPE", "NEWEST RECORDS", "REFERS TO", "REFERRED TO BY"]);
+    let mut table = Table::new(&[">VERSION", ">ID", "TYPE", "NEWEST RECORDS", "REFERENCES", "REFERENCED BY"]);
     for version in &uses.versions {
         table.row(version_row(version, &uses));
     }

@@ -94,7 +94,7 @@ fn show(topic: &Described, out: &mut Out) -> Done {
         title = "";
     }
     out.say("")?;
-    let mut table = Table::new(&[">PARTITION", ">LEADER", "REPLICAS", "IN SYNC", ">FIRST", ">END", ">SIZE"]);
+    let mut table = Table::new(&[">PARTITION", ">LEADER", "REPLICAS", "ISR", ">FIRST", ">END", ">SIZE"]);
     for described in &topic.partitions {
         let partition = &described.partition;
         let in_sync = match partition.is_under_replicated() {

@@ -1,4 +1,4 @@
-//! The brokers of a cluster.
+//! Lists the brokers of a cluster.
 
 use std::collections::BTreeSet;
 
@@ -7,37 +7,38 @@ use serde::Serialize;
 
 use crate::{Cluster, Result, Topic, cluster::Topics};
 
-/// The cluster as a whole.
+/// The id and the live brokers of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Overview {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: Option<String>,
-    /// Its brokers by id.
+    /// The live brokers, sorted by id.
     pub brokers: Vec<Broker>,
 }
 
-/// A broker that runs.
+/// A live broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Broker {
-    /// Its id.
+    /// The broker id.
     pub id: i32,
-    /// The host that clients are told.
+    /// The advertised host.
     pub host: String,
-    /// The port that clients are told.
+    /// The advertised port.
     pub port: i32,
-    /// Its rack or zone.
+    /// The rack or zone.
     pub rack: Option<String>,
-    /// Whether requests to the controller go there.
+    /// Whether the cluster advertises this broker as the controller.
     pub controller: bool,
 }
 
 impl Cluster {
-    /// Brokers that do not run, although they hold replicas of these topics or the cluster counts them as its own.
+    /// Returns the ids of brokers that are down: those that are fenced or hold replicas of `topics`, but are
+    /// not in `running`.
     pub async fn brokers_away(&self, topics: &[Topic], running: &[Broker]) -> Vec<i32> {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-        // Kafka before 4.0 cannot be asked that: there the replicas have to do.
+        // Kafka before 4.0 cannot list fenced brokers, so only the replica assignments reveal them.
         let known =
             self.ask_any(&request, i16::MAX).await.map(|response| response.brokers).unwrap_or_default();
         let fenced = known.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0);
@@ -46,10 +47,10 @@ impl Cluster {
         all.into_iter().filter(|id| running.iter().all(|broker| broker.id != *id)).collect()
     }
 
-    /// The cluster's id and its brokers.
+    /// Returns the cluster id and the live brokers.
     ///
     /// # Errors
-    /// No broker answers.
+    /// Fails if no broker responds.
     pub async fn overview(&self) -> Result<Overview> {
         let response = self.metadata(&Topics::None).await?;
         let controller = response.controller_id;
@@ -68,10 +69,10 @@ impl Cluster {
         Ok(Overview { cluster_id: response.cluster_id.map(|id| id.to_string()), brokers })
     }
 
-    /// The brokers by id.
+    /// Returns the live brokers, sorted by id.
     ///
     /// # Errors
-    /// None answers.
+    /// Fails if no broker responds.
     pub async fn brokers(&self) -> Result<Vec<Broker>> {
         Ok(self.overview().await?.brokers)
     }

@@ -1,37 +1,37 @@
-//! The clients that are connected. Milena lists them; Apache Kafka has no way to.
+//! Lists client connections. Apache Kafka has no API for this, so it works only with Milena.
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Resource, Result};
 
-/// The setting of a broker that lists them.
+/// The read-only broker config that lists the connections.
 const CONNECTIONS_SETTING: &str = "milena.connections";
 
-/// A connection of a client to a broker.
+/// A client connection to a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct ConnectedClient {
-    /// The broker.
+    /// The broker id.
     pub broker: i32,
     /// The client's address and port.
     pub address: String,
-    /// Its `client.id`; none before its first request.
+    /// The `client.id`, or `None` before the first request.
     pub client: Option<String>,
-    /// Its library and version, where it has told them.
+    /// The client library and version, if the client reported them.
     pub software: Option<String>,
-    /// The user that it has logged in as, or `ANONYMOUS`.
+    /// The authenticated user, or `ANONYMOUS`.
     pub login: String,
-    /// The listener by which it came.
+    /// The name of the listener.
     pub listener: String,
-    /// When it came, in milliseconds since 1970.
+    /// The connection time, in milliseconds since the Unix epoch.
     pub since: i64,
 }
 
 impl Cluster {
-    /// The connections of all brokers, the oldest first; none where no broker lists them.
+    /// Returns the connections of all brokers, oldest first, or `None` if no broker reports them.
     ///
     /// # Errors
-    /// A broker does not answer, or the user may not read brokers' settings.
+    /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn connected_clients(&self) -> Result<Option<Vec<ConnectedClient>>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
         let ask = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_SETTING);

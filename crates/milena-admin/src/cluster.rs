@@ -1,4 +1,4 @@
-//! A cluster: which brokers it has, and which of them is asked.
+//! The client handle: broker discovery, connection pooling, request routing and retries.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,13 +16,15 @@ use tokio::time::sleep;
 
 use crate::{Config, Endpoint, Error, Result, connection::Connection, schemas::Registry, tls::Encryption};
 
-/// Before a request is sent again.
+/// Backoff between retries of a request.
 const REQUEST_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(50))
     .with_max_delay(Duration::from_secs(1))
     .without_max_times();
 
-/// A cluster that can be asked. Copies share their connections.
+/// A client for one Kafka cluster. Clones share their connections.
+///
+/// Methods with a `newest` parameter use the highest API version that both sides support, up to `newest`.
 #[derive(Clone)]
 pub struct Cluster(Arc<ClusterState>);
 
@@ -33,34 +35,34 @@ struct ClusterState {
     registry: tokio::sync::Mutex<Option<Registry>>,
 }
 
-/// What is known of the cluster.
+/// The cached broker metadata and the connection pool.
 #[derive(Default)]
 struct KnownBrokers {
-    /// The address that answered first.
+    /// The broker that receives requests that any broker can handle.
     entrance: Option<Endpoint>,
     brokers: BTreeMap<i32, Endpoint>,
     controller: Option<i32>,
     connections: HashMap<Endpoint, ConnectionSlot>,
 }
 
-/// A connection that one caller makes, for which others wait.
+/// A pooled connection. One caller opens it while the others wait on the lock.
 type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
-/// Topics to ask about.
+/// The topics to include in a Metadata request.
 pub enum Topics<'a> {
-    /// None: brokers alone.
+    /// No topics, only brokers.
     None,
-    /// All.
+    /// All topics.
     All,
-    /// These.
+    /// The named topics.
     Named(&'a [&'a str]),
 }
 
 impl Cluster {
-    /// Connects to the first broker that answers.
+    /// Connects to the first bootstrap server that responds.
     ///
     /// # Errors
-    /// None does: the error is that of the first address.
+    /// Returns the error of the first address if none responds.
     pub async fn connect(config: Config) -> Result<Cluster> {
         let encryption = config.tls.as_ref().map(Encryption::new).transpose()?;
         let (known, registry) = Default::default();
@@ -69,7 +71,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// How it is reached.
+    /// Returns the client config.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.0.config
@@ -79,32 +81,32 @@ impl Cluster {
         self.0.encryption.clone()
     }
 
-    /// Its schema registry, once that was found.
+    /// Returns the cache for the cluster's schema registry client.
     pub(crate) fn registry_slot(&self) -> &tokio::sync::Mutex<Option<Registry>> {
         &self.0.registry
     }
 
-    /// Where the broker is that is asked where any will do.
+    /// Returns the address of the broker that [`Cluster::entrance`] last connected to.
     pub(crate) fn entrance_endpoint(&self) -> Option<Endpoint> {
         self.known(|known| known.entrance.clone())
     }
 
-    /// Asks any broker.
+    /// Sends a request to any broker, and returns the response.
     pub async fn ask_any<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
         self.entrance().await?.ask(request, newest).await
     }
 
-    /// Asks one broker.
+    /// Sends a request to `broker`, and returns the response.
     pub async fn ask<R: Request>(&self, broker: i32, request: &R, newest: i16) -> Result<R::Response> {
         self.broker(broker).await?.ask(request, newest).await
     }
 
-    /// Asks the controller.
+    /// Sends a request to the controller, and returns the response.
     pub async fn ask_controller<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
         self.controller().await?.ask(request, newest).await
     }
 
-    /// A connection to the controller, which any broker is where Kafka keeps its metadata itself.
+    /// Returns a connection to the advertised controller. In KRaft mode, that can be any broker.
     pub async fn controller(&self) -> Result<Connection> {
         let controller = self.known(|known| known.controller);
         let controller = match controller {
@@ -120,7 +122,7 @@ impl Cluster {
         }
     }
 
-    /// Asks every broker, side by side: each one's answer by its id.
+    /// Sends a request to all brokers concurrently, and returns each broker's id and response.
     pub async fn ask_all<R: Request>(
         &self,
         request: &R,
@@ -132,7 +134,7 @@ impl Cluster {
         Ok(join_all(brokers.into_iter().map(ask)).await)
     }
 
-    /// Brokers and topics as any broker knows them. What it says of brokers is remembered.
+    /// Fetches metadata from any broker, and updates the cached broker list.
     pub async fn metadata(&self, topics: &Topics<'_>) -> Result<MetadataResponse> {
         let topics = match topics {
             Topics::None => Some(Vec::new()),
@@ -160,13 +162,14 @@ impl Cluster {
         Ok(response)
     }
 
-    /// A connection to one broker that nobody else uses: answers that take long hold up no others.
+    /// Opens an unshared connection to `broker`, so that slow responses do not block other requests.
     pub async fn apart(&self, broker: i32) -> Result<Connection> {
         let endpoint = self.endpoint(broker).await?;
         Connection::open(&self.0.config, self.0.encryption.as_ref(), &endpoint).await
     }
 
-    /// Does something until it succeeds, fails for good, or patience is over.
+    /// Retries `attempt` until it succeeds, fails with a non-retriable error, or [`Config::patience`]
+    /// elapses.
     pub(crate) async fn persist<T, F: Future<Output = Result<T>>>(
         &self,
         mut attempt: impl FnMut() -> F,
@@ -174,7 +177,8 @@ impl Cluster {
         let mut backoff = self.backoff();
         loop {
             match attempt().await {
-                // That a topic is unknown is retriable for Kafka's producers: somebody may be about to make it.
+                // Kafka marks an unknown topic as retriable for producers, because it may be about to be
+                // created. Here it is final.
                 Err(error) if error.is_retriable() && !error.is_unknown_topic() => {
                     backoff.pause(error).await?
                 }
@@ -183,12 +187,12 @@ impl Cluster {
         }
     }
 
-    /// Backoff for something that is tried again.
+    /// Starts a backoff for a retry loop.
     pub(crate) fn backoff(&self) -> Backoff<'_> {
         Backoff { cluster: self, begin: Instant::now(), waits: REQUEST_RETRY_WAITS.build() }
     }
 
-    /// A connection to one broker.
+    /// Returns the shared connection to `broker`.
     pub async fn broker(&self, broker: i32) -> Result<Connection> {
         let endpoint = self.endpoint(broker).await?;
         self.connection(&endpoint).await
@@ -200,10 +204,11 @@ impl Cluster {
         }
         self.metadata(&Topics::None).await?;
         let endpoint = self.known(|known| known.brokers.get(&broker).cloned());
-        endpoint.ok_or_else(|| Error::Missing(format!("broker {broker} that runs")))
+        endpoint.ok_or_else(|| Error::Missing(format!("broker {broker} among the live brokers")))
     }
 
-    /// A connection to any broker: to that which answered before, else to the first that does.
+    /// Returns a connection to any broker. Tries the last one used, then the bootstrap servers, then all
+    /// known brokers.
     pub async fn entrance(&self) -> Result<Connection> {
         let (entrance, brokers) =
             self.known(|known| (known.entrance.clone(), known.brokers.values().cloned().collect::<Vec<_>>()));
@@ -218,22 +223,23 @@ impl Cluster {
                 Err(error) => first = first.or(Some(error)),
             }
         }
-        Err(first.unwrap_or_else(|| Error::Setting("bootstrap.servers names no broker".to_owned())))
+        Err(first.unwrap_or_else(|| Error::Setting("bootstrap.servers is empty".to_owned())))
     }
 
-    /// Gives up the broker that is asked where any will do, for it keeps silent: another one is looked for.
+    /// Closes the connection that [`Cluster::entrance`] returns, so that the next call selects a broker
+    /// again. Call this if that broker stops responding.
     pub fn leave_entrance(&self) {
         let slot = self.known(|known| {
             let entrance = known.entrance.take()?;
             known.connections.remove(&Endpoint { broker: None, ..entrance })
         });
         if let Some(connection) = slot.and_then(|slot| slot.try_lock().ok()?.clone()) {
-            connection.close("it keeps silent");
+            connection.close("the broker stopped responding");
         }
     }
 
     async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {
-        // An address to begin at is mostly that of a broker, too.
+        // Pool by address alone, because a bootstrap address is usually also a broker's advertised address.
         let place = Endpoint { broker: None, ..endpoint.clone() };
         let slot = self.known(|known| Arc::clone(known.connections.entry(place).or_default()));
         let mut slot = slot.lock().await;
@@ -250,7 +256,7 @@ impl Cluster {
     }
 }
 
-/// How long something is tried again.
+/// The delays and the deadline of a retry loop.
 pub(crate) struct Backoff<'a> {
     cluster: &'a Cluster,
     begin: Instant,
@@ -258,15 +264,15 @@ pub(crate) struct Backoff<'a> {
 }
 
 impl Backoff<'_> {
-    /// Waits before the next attempt, longer each time.
+    /// Sleeps before the next attempt, with exponential backoff.
     ///
     /// # Errors
-    /// The error of the last attempt, once patience is over.
+    /// Returns `error` once [`Config::patience`] has elapsed.
     pub async fn pause(&mut self, error: Error) -> Result<()> {
         if self.begin.elapsed() >= self.cluster.0.config.patience {
             return Err(error);
         }
-        // Another broker may be the one to ask by now.
+        // The controller may have changed.
         self.cluster.known(|known| known.controller = None);
         sleep(self.waits.next().unwrap_or_default()).await;
         Ok(())

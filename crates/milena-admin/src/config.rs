@@ -1,4 +1,4 @@
-//! How a cluster is reached: addresses and Kafka's own client settings.
+//! Client configuration: bootstrap servers, TLS and SASL, built from Kafka client properties.
 
 mod issuer;
 mod jaas;
@@ -14,72 +14,74 @@ pub(crate) use registry::{RegistrySettings, RegistryUrl};
 
 use crate::{Dial, Endpoint, Error, Result, Tcp};
 
-/// The port of a broker whose address names none.
+/// The port of a broker address that has none.
 const DEFAULT_BROKER_PORT: u16 = 9092;
 
-/// How a cluster is reached.
+/// The configuration of a client.
 #[derive(Clone)]
 pub struct Config {
-    /// Brokers to begin at; the others are learned from them.
+    /// The bootstrap servers, from which the other brokers are discovered.
     pub bootstrap: Vec<Endpoint>,
-    /// TLS, if any.
+    /// The TLS config, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// How the client proves itself, if it does.
+    /// The SASL credentials, if any.
     pub sasl: Option<Sasl>,
-    /// What the client calls itself.
+    /// The `client.id`.
     pub client_id: String,
-    /// How long a connection may take, TLS and authentication included.
+    /// The timeout for opening a connection, including TLS and authentication.
     pub connect: Duration,
-    /// How long an answer may take.
+    /// The timeout for a response (`request.timeout.ms`).
     pub answer: Duration,
-    /// How long what Kafka calls retriable is tried again.
+    /// The total time for which retriable errors are retried (`default.api.timeout.ms`).
     pub patience: Duration,
-    /// What makes connections.
+    /// The transport that opens connections.
     pub dial: Arc<dyn Dial>,
-    /// The settings that it was made of. Those of a schema registry are read only once one is needed.
+    /// The properties that this config was built from. Schema registry properties are parsed only when
+    /// needed.
     pub properties: Arc<Properties>,
 }
 
-/// TLS to brokers.
+/// The TLS config for connections to brokers.
 #[derive(Clone, Default)]
 pub struct Tls {
-    /// Authorities whose certificates are believed, as PEM; those of this machine if none.
+    /// Trusted CA certificates in PEM format, or `None` for the system's trust store.
     pub authorities: Option<Vec<u8>>,
-    /// The client's own certificates and key, as PEM.
+    /// The client's certificate chain and private key, in PEM format.
     pub identity: Option<Vec<u8>>,
-    /// Whether a certificate is good for any host.
+    /// Whether hostname verification is disabled.
     pub any_host: bool,
 }
 
-/// How a client proves itself.
+/// A SASL mechanism with its credentials.
 #[derive(Clone)]
 pub enum Sasl {
     /// PLAIN.
     Plain {
-        /// Name of the user.
+        /// The username.
         username: String,
-        /// Its password.
+        /// The password.
         password: String,
     },
-    /// SCRAM-SHA-256, or with `sha512` SCRAM-SHA-512.
+    /// SCRAM-SHA-256 or SCRAM-SHA-512.
     Scram {
-        /// Name of the user.
+        /// The username.
         username: String,
-        /// Its password.
+        /// The password.
         password: String,
-        /// Which of both.
+        /// Whether to use SHA-512 instead of SHA-256.
         sha512: bool,
     },
     /// OAUTHBEARER with this token.
     Token(String),
-    /// OAUTHBEARER with the token in this file, which is read for each connection: Kubernetes replaces it.
+    /// OAUTHBEARER with the token in this file. The file is read for each connection, because Kubernetes
+    /// rotates the token.
     TokenFile(String),
-    /// OAUTHBEARER with tokens that an issuer gives for a client's id and secret.
+    /// OAUTHBEARER with tokens from the OAuth 2 client credentials flow.
     Issuer(Box<Issuer>),
 }
 
 impl fmt::Debug for Tls {
-    /// Without the client's key.
+    /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tls { authorities, identity, any_host } = self;
         let mut shown = f.debug_struct("Tls");
@@ -89,7 +91,7 @@ impl fmt::Debug for Tls {
 }
 
 impl fmt::Debug for Sasl {
-    /// Without secrets.
+    /// Omits the credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.mechanism())
     }
@@ -103,7 +105,7 @@ impl fmt::Debug for Config {
 }
 
 impl Sasl {
-    /// Its name in Kafka's settings.
+    /// Returns the value of `sasl.mechanism`.
     #[must_use]
     pub fn mechanism(&self) -> &'static str {
         match self {
@@ -116,8 +118,8 @@ impl Sasl {
 }
 
 impl Config {
-    /// For a cluster without TLS and authentication. Addresses are separated by commas, as in `bootstrap.servers`; what is no
-    /// address is not reached.
+    /// Creates a config without TLS or authentication. `bootstrap` is a comma-separated list, as in
+    /// `bootstrap.servers`. Invalid addresses are ignored.
     #[must_use]
     pub fn new(bootstrap: &str) -> Config {
         let bootstrap = bootstrap.split(',').filter_map(|address| endpoint(address).ok()).collect();
@@ -134,19 +136,20 @@ impl Config {
         }
     }
 
-    /// Whether the settings name a schema registry.
+    /// Returns true if `schema.registry.url` is set.
     #[must_use]
     pub fn names_registry(&self) -> bool {
         self.properties.get(registry::REGISTRY_URL).is_some_and(|url| !url.trim().is_empty())
     }
 
-    /// By Kafka's own settings, `bootstrap.servers` among them.
+    /// Builds a config from Kafka client properties, including `bootstrap.servers`.
     ///
     /// # Errors
-    /// [`Error::Setting`] for what makes no sense or is not known here; it says what would be right.
+    /// Returns [`Error::Setting`] for an invalid or unsupported value. The message says what is valid.
     pub fn from_properties(properties: &Properties) -> Result<Config> {
         if properties.get("config.providers").is_some() {
-            let text = "config.providers: values are read from the file itself here, and from nowhere else; -X sets one";
+            let text =
+                "config.providers is not supported; put the values in the file itself, or pass them with -X";
             return Err(Error::Setting(text.to_owned()));
         }
         let addresses = properties.get("bootstrap.servers").unwrap_or_default();
@@ -165,7 +168,7 @@ impl Config {
             "SASL_SSL" => (true, true),
             _ => {
                 let text = format!(
-                    "security.protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, not {protocol}"
+                    "security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, not {protocol}"
                 );
                 return Err(Error::Setting(text));
             }
@@ -190,22 +193,22 @@ impl Tls {
         {
             if let Some(other) = properties.get(setting).filter(|kind| !kind.eq_ignore_ascii_case("PEM")) {
                 return Err(Error::Setting(format!(
-                    "{setting} is {other}, and only PEM is read here: {advice}"
+                    "{setting} is {other}, but only PEM is supported: {advice}"
                 )));
             }
         }
         if properties.get("ssl.key.password").is_some_and(|password| !password.is_empty()) {
-            let text = "ssl.key.password: keys with a password are not read here; `openssl pkey -in FILE` takes it away";
+            let text = "ssl.key.password: encrypted private keys are not supported; decrypt the key with `openssl pkey -in FILE`";
             return Err(Error::Setting(text.to_owned()));
         }
         if properties.is_off("enable.ssl.certificate.verification") {
-            let text = "enable.ssl.certificate.verification: who is at the other end is always checked here; \
-                        ssl.truststore.location names the certificate to trust, which may be the broker's own";
+            let text = "enable.ssl.certificate.verification: certificate verification cannot be disabled; \
+                        set ssl.truststore.location to the CA certificate or to the broker's own certificate";
             return Err(Error::Setting(text.to_owned()));
         }
         let authorities = match properties.get("ssl.truststore.certificates") {
             Some(text) => Some(text.as_bytes().to_vec()),
-            // As librdkafka has it, for those of this machine.
+            // In librdkafka, `probe` selects the system's trust store.
             None if properties.get("ssl.truststore.location") == Some("probe") => None,
             None => pem_file(properties, "ssl.truststore.location", TRUSTSTORE_ADVICE)?,
         };
@@ -229,39 +232,41 @@ impl Tls {
     }
 }
 
-/// What makes PEM of the stores that Java has.
-const TRUSTSTORE_ADVICE: &str = "`keytool -exportcert -rfc -keystore FILE -alias NAME` writes it";
-const KEYSTORE_ADVICE: &str = "`openssl pkcs12 -in FILE -nodes` writes it, and `keytool -importkeystore -srckeystore FILE \
-                        -destkeystore NEW -deststoretype PKCS12` what that takes";
+/// Hints for converting Java truststores and keystores to PEM.
+const TRUSTSTORE_ADVICE: &str = "convert it with `keytool -exportcert -rfc -keystore FILE -alias NAME`";
+const KEYSTORE_ADVICE: &str = "convert it with `openssl pkcs12 -in FILE -nodes`; for JKS, first run \
+    `keytool -importkeystore -srckeystore FILE -destkeystore NEW -deststoretype PKCS12`";
 
-/// The file that a setting names, unless it is a store of Java: without a type Kafka takes it for one.
+/// Reads the PEM file that `setting` names. Rejects Java stores, which Kafka assumes when no store type is
+/// set.
 fn pem_file(properties: &Properties, setting: &str, advice: &str) -> Result<Option<Vec<u8>>> {
     let bytes = properties.file(setting)?;
-    // JKS, and the sequence with which PKCS#12 begins.
+    // The JKS magic number, and the ASN.1 sequence that starts a PKCS#12 file.
     if bytes
         .as_ref()
         .is_some_and(|bytes| bytes.starts_with(&[0xfe, 0xed]) || bytes.starts_with(&[0x30, 0x82]))
     {
         return Err(Error::Setting(format!(
-            "{setting} names no PEM, which is all that is read here: {advice}"
+            "{setting} is not a PEM file, and only PEM is supported: {advice}"
         )));
     }
     Ok(bytes)
 }
 
-/// `host`, `host:port`, `[address]:port`, or with a listener's name before it as in `PLAINTEXT://host:port`.
+/// Parses `host`, `host:port` or `[address]:port`, optionally with a listener prefix as in
+/// `PLAINTEXT://host:port`.
 fn endpoint(address: &str) -> Result<Endpoint> {
     let place = address.trim();
-    // What stands before an @ may be a password.
+    // Text before an `@` may be a password, so keep it out of errors.
     let shown = place.rsplit_once('@').map_or(place, |(_, place)| place);
-    let wrong = || Error::Setting(format!("{shown:?} is no address of a broker: HOST:PORT is"));
+    let wrong = || Error::Setting(format!("invalid broker address {shown:?}: expected HOST:PORT"));
     let place = place.split_once("://").map_or(place, |(_, place)| place);
     let (host, port) = match place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
         Some((host, port)) => (host, Some(port.strip_prefix(':').ok_or_else(wrong)?)),
         None if place.matches(':').count() > 1 && !place.contains('@') => {
             let text = format!(
-                "{shown:?} is no address of a broker: one of IPv6 stands in brackets, as in [fd00::1]:9092"
+                "invalid broker address {shown:?}: put an IPv6 address in brackets, as in [fd00::1]:9092"
             );
             return Err(Error::Setting(text));
         }

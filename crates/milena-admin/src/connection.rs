@@ -1,4 +1,4 @@
-//! A connection to one broker: its login, the versions that it speaks, and requests in versions that both know.
+//! A connection to one broker: API version negotiation, SASL authentication, and typed requests.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use crate::{Config, Endpoint, Error, Kafka, Result, pipe::Pipe, sasl::Proof, tls::Encryption};
 
-/// A connection, for any number of requests at once.
+/// A broker connection that supports concurrent requests.
 #[derive(Clone)]
 pub struct Connection(Arc<Inner>);
 
@@ -34,11 +34,11 @@ struct Inner {
     pipe: Pipe,
     correlation_id: AtomicI32,
     versions: Versions,
-    /// From then on the broker may end the login at any request (KIP-368).
+    /// The time after which the broker may reject requests because the SASL session has expired (KIP-368).
     login_ends: OnceLock<Instant>,
 }
 
-/// A request that is on its way.
+/// An in-flight request.
 pub struct Pending<R> {
     connection: Connection,
     answered: oneshot::Receiver<Bytes>,
@@ -47,10 +47,10 @@ pub struct Pending<R> {
 }
 
 impl<R: Request> Pending<R> {
-    /// Waits for its answer.
+    /// Waits for the response.
     ///
     /// # Errors
-    /// None comes.
+    /// Fails if the connection closes, the response times out, or it cannot be decoded.
     pub async fn answer(self) -> Result<R::Response> {
         let patience = self.connection.0.patience;
         self.answer_within(patience).await
@@ -63,14 +63,14 @@ impl<R: Request> Pending<R> {
     }
 }
 
-/// The versions of each API that the broker serves.
+/// The minimum and maximum version of each API that the broker supports.
 type Versions = BTreeMap<i16, (i16, i16)>;
 
 impl Connection {
-    /// Connects, agrees on versions and logs in.
+    /// Connects, negotiates API versions, and authenticates.
     ///
     /// # Errors
-    /// The broker cannot be reached, does not speak Kafka, or refuses the client.
+    /// Fails if the broker is unreachable, does not speak the Kafka protocol, or rejects the credentials.
     pub async fn open(
         config: &Config,
         encryption: Option<&Encryption>,
@@ -78,7 +78,8 @@ impl Connection {
     ) -> Result<Connection> {
         let unreachable = |reason: String| Error::Unreachable { address: endpoint.to_string(), reason };
         let opened = timeout(config.connect, Connection::establish(config, encryption, endpoint)).await;
-        opened.unwrap_or_else(|_| Err(unreachable(format!("nothing answers within {:?}", config.connect))))
+        opened
+            .unwrap_or_else(|_| Err(unreachable(format!("connection timed out after {:?}", config.connect))))
     }
 
     async fn establish(
@@ -115,36 +116,36 @@ impl Connection {
         Ok(Connection(Arc::new(inner)))
     }
 
-    /// Whether nothing more can be asked here.
+    /// Returns true if the connection is closed or its SASL session is about to expire.
     pub fn is_closed(&self) -> bool {
         self.0.pipe.is_closed() || self.0.login_ends.get().is_some_and(|end| *end <= Instant::now())
     }
 
-    /// Ends it for all that use it.
+    /// Closes the connection for all of its users.
     pub(crate) fn close(&self, reason: &str) {
         self.0.pipe.close(reason);
     }
 
-    /// The newest version of an API that both know, up to `newest`.
+    /// Returns the highest version of an API that both sides support, up to `newest`.
     ///
     /// # Errors
-    /// There is none.
+    /// Returns [`Error::Unsupported`] if there is none.
     pub fn version<R: Request>(&self, newest: i16) -> Result<i16> {
         self.0.version::<R>(newest)
     }
 
-    /// Asks in the newest version that both know, up to `newest`.
+    /// Sends a request in the highest common version up to `newest`, and returns the response.
     ///
     /// # Errors
-    /// There is no such version, or no answer.
+    /// Fails if there is no common version, or no response arrives.
     pub async fn ask<R: Request>(&self, request: &R, newest: i16) -> Result<R::Response> {
         self.ask_within(request, newest, self.0.patience).await
     }
 
-    /// As [`Connection::ask`], with a time of its own for the answer.
+    /// Like [`Connection::ask`], but with the response timeout `patience`.
     ///
     /// # Errors
-    /// As [`Connection::ask`].
+    /// See [`Connection::ask`].
     pub async fn ask_within<R: Request>(
         &self,
         request: &R,
@@ -154,10 +155,10 @@ impl Connection {
         self.send(request, newest).await?.answer_within(patience).await
     }
 
-    /// Queues a request behind those before, and does not wait for its answer.
+    /// Queues a request after all earlier ones, without waiting for the response.
     ///
     /// # Errors
-    /// There is no version that both know, or the connection has ended: nothing was sent.
+    /// Fails if there is no common version, or the connection is closed. In both cases nothing was sent.
     pub async fn send<R: Request>(&self, request: &R, newest: i16) -> Result<Pending<R>> {
         let version = self.0.version::<R>(newest)?;
         let answered = self.0.send(request, version).await?;
@@ -167,7 +168,7 @@ impl Connection {
     /// Queues a request to which the broker sends no response: Produce with `acks=0`.
     ///
     /// # Errors
-    /// As [`Connection::send`].
+    /// See [`Connection::send`].
     pub async fn send_one_way<R: Request>(&self, request: &R, newest: i16) -> Result<()> {
         let inner = &self.0;
         let (_, frame) = inner.next_frame(request, inner.version::<R>(newest)?)?;
@@ -194,12 +195,12 @@ impl Inner {
 
     fn decode<D: Decodable>(&self, mut body: Bytes, version: i16) -> Result<D> {
         D::decode(&mut body, version).map_err(|error| Error::Malformed {
-            what: format!("the answer of {}", self.address),
+            what: format!("the response from {}", self.address),
             reason: error.to_string(),
         })
     }
 
-    /// Sends a request; the answer is its body.
+    /// Sends a request, and returns the response body.
     async fn exchange<R: Request>(&self, request: &R, version: i16) -> Result<Bytes> {
         let answered = self.send(request, version).await?;
         self.receive(answered, R::Response::header_version(version), self.patience).await
@@ -224,9 +225,10 @@ impl Inner {
         Error::Lost { address: self.address.clone(), reason }
     }
 
-    /// Answers come in order: behind one that stays away no other would come.
+    /// Closes the connection after a timeout. Responses arrive in order, so a missing one would block all
+    /// later ones.
     fn give_up(&self, patience: Duration) -> Error {
-        let reason = format!("none within {patience:?}");
+        let reason = format!("timed out after {patience:?}");
         self.pipe.close(&reason);
         self.lost(reason)
     }
@@ -240,7 +242,7 @@ impl Inner {
         let answer = timeout(patience, answered).await.map_err(|_| self.give_up(patience))?;
         let mut answer = answer.map_err(|_| self.lost(self.pipe.why()))?;
         ResponseHeader::decode(&mut answer, header_version).map_err(|error| Error::Malformed {
-            what: format!("the answer of {}", self.address),
+            what: format!("the response from {}", self.address),
             reason: error.to_string(),
         })?;
         Ok(answer)
@@ -268,9 +270,9 @@ impl Inner {
         Ok(frame.freeze())
     }
 
-    /// The versions that the broker serves.
+    /// Requests the API versions that the broker supports.
     async fn ask_versions(&self) -> Result<Versions> {
-        /// What every broker since Kafka 2.4 knows; an older one answers in version 0.
+        /// The version that Kafka supports since 2.4. An older broker responds with version 0.
         const API_VERSIONS_VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("milena"))
@@ -288,14 +290,14 @@ impl Inner {
         Ok(rows.map(|row| (row.api_key, (row.min_version, row.max_version))).collect())
     }
 
-    /// Logs in.
+    /// Runs the SASL handshake and authentication.
     async fn log_in(&self, mechanism: &'static str, mut proof: Proof) -> Result<()> {
         let refused = |reason| Error::Login { address: self.address.clone(), reason };
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let response = self.ask(&request, self.version::<SaslHandshakeRequest>(1)?).await?;
         if let Some(error) = Kafka::new(response.error_code, None) {
             let has: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
-            return Err(refused(format!("{error}; it has {}", has.join(", "))));
+            return Err(refused(format!("{error}; supported mechanisms: {}", has.join(", "))));
         }
         let version = self.version::<SaslAuthenticateRequest>(i16::MAX)?;
         let mut answer = Bytes::new();
@@ -306,7 +308,7 @@ impl Inner {
                 return Err(refused(error.to_string()));
             }
             if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
-                // With time to spare for requests that are on their way.
+                // Stop early, to leave time for in-flight requests.
                 let usable = Duration::from_millis(lifetime_ms - lifetime_ms / 8);
                 let _ = Instant::now().checked_add(usable).map(|end| self.login_ends.set(end));
             }

@@ -1,4 +1,4 @@
-//! How a broker is reached.
+//! Broker addresses, and the transport that connects to them.
 
 use std::{fmt, io};
 
@@ -8,14 +8,14 @@ use tokio::{
     net::TcpStream,
 };
 
-/// Where a broker is said to be.
+/// The address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Endpoint {
-    /// Its id, where it is known: that of an address to begin at is not.
+    /// The broker id, or `None` for a bootstrap address whose broker is unknown.
     pub broker: Option<i32>,
-    /// Its host as the cluster or the user names it.
+    /// The host, as advertised by the cluster or given by the user.
     pub host: String,
-    /// Its port.
+    /// The port.
     pub port: u16,
 }
 
@@ -25,28 +25,28 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// `host:port`, with an IPv6 address in brackets.
+/// Formats `host:port`, with an IPv6 address in brackets.
 pub fn host_and_port(host: &str, port: impl fmt::Display) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Bytes to a broker and back.
+/// A bidirectional byte stream to a broker.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Makes connections to brokers.
+/// A transport that opens connections to brokers.
 pub trait Dial: Send + Sync {
-    /// A new connection to that broker. TLS and authentication come on top of it.
+    /// Opens a connection to a broker. The caller adds TLS and authentication.
     fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
 
-    /// The same to a schema registry, which has a port of its own beside that broker.
+    /// Opens a connection to a schema registry, which listens on its own port on the broker's host.
     fn dial_registry<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
         self.dial(endpoint)
     }
 }
 
-/// Over the network, as every client of Kafka does.
+/// The default transport: a direct TCP connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 

@@ -1,83 +1,83 @@
-//! Why something could not be done, and what helps.
+//! Error types, and descriptions of Kafka error codes.
 
 use std::fmt;
 
 use kafka_protocol::ResponseError;
 
-/// A result of an operation.
+/// The result of an operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Why an operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// No connection to a broker.
+    /// The connection to a broker could not be opened.
     #[error("{address} cannot be reached: {reason}")]
     Unreachable {
         /// Host and port.
         address: String,
-        /// What the system says.
+        /// The underlying error.
         reason: String,
     },
-    /// A connection broke, or no answer came: the request may have been acted on.
-    #[error("{address} gives no answer: {reason}")]
+    /// The connection broke or the response timed out. The broker may have processed the request.
+    #[error("no response from {address}: {reason}")]
     Lost {
         /// Host and port.
         address: String,
-        /// What happened.
+        /// The underlying error.
         reason: String,
     },
-    /// The broker does not take the credentials, or the other way round.
-    #[error("cannot log in at {address}: {reason}")]
+    /// The broker rejected the credentials, or the client could not verify the broker.
+    #[error("authentication failed at {address}: {reason}")]
     Login {
         /// Host and port.
         address: String,
-        /// What the broker says.
+        /// The cause of the failure.
         reason: String,
     },
-    /// The cluster refuses it.
+    /// The cluster responded with an error code.
     #[error("{what}: {error}")]
     Refused {
-        /// What it concerns: `topic sample`.
+        /// The affected resource, such as `topic sample`.
         what: String,
-        /// Its answer.
+        /// The error in the response.
         error: Kafka,
     },
-    /// There is no such thing in the cluster.
+    /// The resource does not exist.
     #[error("there is no {0}")]
     Missing(String),
-    /// The broker speaks no version of an API that this program speaks.
-    #[error("{address} has no {api} in a version that is known here")]
+    /// The broker and this client have no version of an API in common.
+    #[error("{address} does not support {api} in any version that this client supports")]
     Unsupported {
         /// Host and port.
         address: String,
         /// Name of the API.
         api: String,
     },
-    /// A schema registry refuses it.
-    #[error("the schema registry refuses it: {message}")]
+    /// A schema registry responded with an error.
+    #[error("the schema registry rejected the request: {message}")]
     Registry {
-        /// The status of HTTP.
+        /// The HTTP status code.
         status: u16,
-        /// The registry's own, finer one.
+        /// The registry's more specific `error_code`.
         code: Option<i64>,
-        /// What it says.
+        /// The registry's message.
         message: String,
     },
-    /// A setting of the client that makes no sense.
+    /// The client config is invalid, or the operation is not possible on this cluster.
     #[error("{0}")]
     Setting(String),
-    /// Bytes that are not what they should be.
+    /// Data could not be encoded or decoded.
     #[error("{what} cannot be read: {reason}")]
     Malformed {
-        /// What it is.
+        /// A description of the data.
         what: String,
-        /// What is wrong with it.
+        /// The underlying error.
         reason: String,
     },
 }
 
 impl Error {
-    /// The answer of the cluster to what `what` names, where its code is an error.
+    /// Turns a nonzero Kafka error code into [`Error::Refused`] for the resource that `what` describes.
     pub(crate) fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<()> {
         match Kafka::new(code, message) {
             None => Ok(()),
@@ -85,7 +85,8 @@ impl Error {
         }
     }
 
-    /// Whether the same may succeed a moment later. What was lost on its way may have been done: it is no such error.
+    /// Returns true for retriable Kafka errors. A lost response is not retriable, because the request may
+    /// have been applied.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -94,23 +95,23 @@ impl Error {
         }
     }
 
-    /// No broker leads a partition of it.
+    /// Returns a `LEADER_NOT_AVAILABLE` error for `what`.
     pub(crate) fn leaderless(what: &str) -> Error {
         let error = Kafka { code: ResponseError::LeaderNotAvailable.code(), message: None };
         Error::Refused { what: what.to_owned(), error }
     }
 
-    /// Whether the topic does not exist, or is not known everywhere yet.
+    /// Returns true if the topic does not exist, or has not reached all brokers yet.
     pub(crate) fn is_unknown_topic(&self) -> bool {
         self.kafka().is_some_and(|error| error.is(ResponseError::UnknownTopicOrPartition))
     }
 
-    /// Whether what only reads may succeed a moment later, from another broker where this one is gone.
+    /// Returns true if retrying an idempotent request may succeed, possibly on another broker.
     pub(crate) fn may_pass(&self) -> bool {
         self.is_retriable() || matches!(self, Error::Unreachable { .. } | Error::Lost { .. })
     }
 
-    /// Kafka's error, where there is one.
+    /// Returns the Kafka protocol error, if this is one.
     #[must_use]
     pub fn kafka(&self) -> Option<&Kafka> {
         match self {
@@ -120,65 +121,65 @@ impl Error {
     }
 }
 
-/// An error of Kafka's protocol.
+/// A Kafka protocol error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kafka {
-    /// Its code.
+    /// The error code.
     pub code: i16,
-    /// What the broker says of it.
+    /// The broker's error message.
     pub message: Option<String>,
 }
 
-/// What an error means where the broker says no more than its code.
+/// Descriptions for errors that the broker sends without a message.
 const ERROR_MEANINGS: &[(ResponseError, &str)] = &[
     (ResponseError::UnknownTopicOrPartition, "there is no such topic or partition"),
     (ResponseError::LeaderNotAvailable, "the partition has no leader"),
-    (ResponseError::NotLeaderOrFollower, "the partition has another leader by now"),
-    (ResponseError::RequestTimedOut, "it took too long"),
+    (ResponseError::NotLeaderOrFollower, "the partition's leader has changed"),
+    (ResponseError::RequestTimedOut, "the request timed out"),
     (ResponseError::MessageTooLarge, "the record is larger than the topic's max.message.bytes"),
     (ResponseError::CoordinatorNotAvailable, "the group has no coordinator yet"),
     (ResponseError::CoordinatorLoadInProgress, "the group's coordinator is still loading"),
-    (ResponseError::InvalidTopicException, "no topic can have this name"),
-    (ResponseError::NotEnoughReplicas, "fewer replicas are in sync than min.insync.replicas wants"),
-    (ResponseError::TopicAuthorizationFailed, "you have no right to this topic"),
-    (ResponseError::GroupAuthorizationFailed, "you have no right to this group"),
-    (ResponseError::ClusterAuthorizationFailed, "you have no right to this on the cluster"),
-    (ResponseError::TransactionalIdAuthorizationFailed, "you have no right to this transactional id"),
-    (ResponseError::UnsupportedSaslMechanism, "the broker does not have this sasl.mechanism"),
-    (ResponseError::SaslAuthenticationFailed, "the broker does not take these credentials"),
-    (ResponseError::TopicAlreadyExists, "it exists already"),
-    (ResponseError::InvalidPartitions, "no such number of partitions"),
-    (ResponseError::InvalidReplicationFactor, "there are not so many brokers"),
-    (ResponseError::SecurityDisabled, "the cluster checks no rights"),
-    (ResponseError::NonEmptyGroup, "the group has members: stop them first"),
+    (ResponseError::InvalidTopicException, "the topic name is invalid"),
+    (ResponseError::NotEnoughReplicas, "fewer replicas are in sync than min.insync.replicas requires"),
+    (ResponseError::TopicAuthorizationFailed, "not authorized to access this topic"),
+    (ResponseError::GroupAuthorizationFailed, "not authorized to access this group"),
+    (ResponseError::ClusterAuthorizationFailed, "not authorized for this cluster operation"),
+    (ResponseError::TransactionalIdAuthorizationFailed, "not authorized to use this transactional id"),
+    (ResponseError::UnsupportedSaslMechanism, "the broker does not support this sasl.mechanism"),
+    (ResponseError::SaslAuthenticationFailed, "the broker rejected the credentials"),
+    (ResponseError::TopicAlreadyExists, "the topic already exists"),
+    (ResponseError::InvalidPartitions, "the number of partitions is invalid"),
+    (ResponseError::InvalidReplicationFactor, "the replication factor exceeds the number of brokers"),
+    (ResponseError::SecurityDisabled, "authorization is disabled on this cluster"),
+    (ResponseError::NonEmptyGroup, "the group has active members; stop them first"),
     (ResponseError::GroupIdNotFound, "there is no such group"),
-    (ResponseError::GroupSubscribedToTopic, "the group reads this topic: stop its members first"),
-    (ResponseError::UnknownMemberId, "the group has members: stop them first"),
-    (ResponseError::UnsupportedVersion, "the cluster cannot do this"),
+    (ResponseError::GroupSubscribedToTopic, "the group is subscribed to this topic; stop its members first"),
+    (ResponseError::UnknownMemberId, "the group has active members; stop them first"),
+    (ResponseError::UnsupportedVersion, "the cluster does not support this operation"),
     (ResponseError::OffsetOutOfRange, "the partition has no such offset"),
 ];
 
 impl Kafka {
-    /// The error of a code, none where it is 0.
+    /// Returns the error for `code`, or `None` if the code is 0.
     #[must_use]
     pub fn new(code: i16, message: Option<&str>) -> Option<Kafka> {
         let message = message.filter(|text| !text.is_empty()).map(ToOwned::to_owned);
         (code != 0).then_some(Kafka { code, message })
     }
 
-    /// Whether Kafka's clients try again.
+    /// Returns true if Kafka clients retry this error.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         ResponseError::try_from_code(self.code).is_some_and(|error| error.is_retriable())
     }
 
-    /// Whether it is that error.
+    /// Returns true if this is `error`.
     #[must_use]
     pub fn is(&self, error: ResponseError) -> bool {
         self.code == error.code()
     }
 
-    /// Its name as in Kafka's protocol guide: `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// Returns the name used in Kafka's protocol guide, such as `UNKNOWN_TOPIC_OR_PARTITION`.
     #[must_use]
     pub fn name(&self) -> String {
         let Some(error) = ResponseError::try_from_code(self.code) else { return "NONE".to_owned() };
@@ -212,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_has_the_name_of_kafkas_guide_and_says_what_it_means() {
+    fn display_includes_description_and_protocol_name() {
         assert!(Kafka::new(0, Some("all is well")).is_none());
         let told = |code, message| Kafka::new(code, message).unwrap().to_string();
         assert_eq!(told(3, None), "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)");

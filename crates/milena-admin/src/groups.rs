@@ -1,4 +1,4 @@
-//! Consumer groups.
+//! Lists, describes, resets and deletes consumer groups.
 
 mod assignment;
 mod details;
@@ -27,24 +27,25 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Result};
 
-/// A group as its coordinator lists it.
+/// A group, as returned by ListGroups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Group {
-    /// Its name.
+    /// The group id.
     pub name: String,
-    /// `Stable`, `Empty` and others; empty where the broker is too old to say.
+    /// The state, such as `Stable` or `Empty`. Empty if the broker is too old to report it.
     pub state: String,
-    /// `classic`, `consumer` (KIP-848) and others; empty where the broker is too old to say.
+    /// The group type, such as `classic` or `consumer` (KIP-848). Empty if the broker is too old to report
+    /// it.
     pub kind: String,
-    /// What its members share: `consumer`, or `connect`; empty where they only commit offsets.
+    /// The protocol type, such as `consumer` or `connect`. Empty for a group that only commits offsets.
     pub protocol: String,
-    /// The broker that coordinates it.
+    /// The id of the coordinator broker.
     pub coordinator: i32,
 }
 
 impl Group {
-    /// The names of these groups by their coordinators.
+    /// Returns the group names, keyed by coordinator.
     fn by_coordinator(groups: &[Group]) -> BTreeMap<i32, Vec<String>> {
         let mut coordinators: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for group in groups {
@@ -55,10 +56,10 @@ impl Group {
 }
 
 impl Cluster {
-    /// All groups by name.
+    /// Returns all groups, sorted by name.
     ///
     /// # Errors
-    /// A broker does not answer: its groups would be missing.
+    /// Fails if any broker does not respond, because its groups would be missing.
     pub async fn groups(&self) -> Result<Vec<Group>> {
         self.persist(|| async {
             let mut groups = Vec::new();
@@ -79,10 +80,10 @@ impl Cluster {
         .await
     }
 
-    /// Deletes groups and their committed offsets. What became of each is in the answer.
+    /// Deletes groups and their committed offsets, and returns the outcome for each group.
     ///
     /// # Errors
-    /// The coordinators are not to be found.
+    /// Fails if a coordinator cannot be found or does not respond.
     pub async fn delete_groups(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
         let mut outcomes = BTreeMap::new();
         for (coordinator, names) in self.coordinators(names).await? {
@@ -95,7 +96,7 @@ impl Cluster {
                 outcomes.insert(name, outcome);
             }
         }
-        let unknown = |name: &str| Err(Error::Missing(format!("answer on group {name}")));
+        let unknown = |name: &str| Err(Error::Missing(format!("response for group {name}")));
         let outcome = |name: &String| {
             let outcome = outcomes.remove(name).unwrap_or_else(|| unknown(name));
             (name.clone(), outcome)
@@ -103,7 +104,8 @@ impl Cluster {
         Ok(names.iter().map(outcome).collect())
     }
 
-    /// The coordinator of each group: one request, where the broker takes several names in one.
+    /// Returns the group names, keyed by coordinator. Uses a single request if the broker supports batched
+    /// lookups.
     async fn coordinators(&self, names: &[String]) -> Result<BTreeMap<i32, Vec<String>>> {
         let text = |name: &String| StrBytes::from_string(name.clone());
         self.persist(async || {

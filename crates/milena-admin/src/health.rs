@@ -1,4 +1,4 @@
-//! Partitions that are not well, and why.
+//! Finds unhealthy partitions and their causes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,57 +18,57 @@ use crate::{Cluster, Error, Partition, Resource, Result, Topic};
 /// Tagged field of ListOffsets. If a request has it, Milena adds it to each partition whose tiered records are unavailable, with
 /// the cause as UTF-8 text. Other brokers ignore it.
 pub const REMOTE_FAILURE_TAG: i32 = 10_000;
-/// The ListOffsets timestamp that asks for the earliest offset.
+/// The ListOffsets timestamp that requests the earliest offset.
 const EARLIEST: i64 = -2;
 
-/// How the partitions of a cluster fare.
+/// The health of a cluster's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Health {
-    /// Brokers that run.
+    /// The ids of the live brokers.
     pub brokers: Vec<i32>,
-    /// Brokers that are away.
+    /// The ids of the brokers that are down.
     pub missing: Vec<i32>,
-    /// How many partitions there are.
+    /// The total number of partitions.
     pub partitions: usize,
-    /// Those that are not well, the worst first.
+    /// The unhealthy partitions, most severe first.
     pub ailing: Vec<Ailing>,
 }
 
-/// A partition that is not well.
+/// An unhealthy partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Ailing {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition's metadata.
     #[serde(flatten)]
     pub partition: Partition,
-    /// What is wrong with it.
+    /// The partition's most severe problem.
     pub condition: Condition,
-    /// Why: what is the matter with each replica that is missing.
+    /// The causes, such as one for each replica that is out of sync.
     pub reasons: Vec<String>,
 }
 
-/// What is wrong with a partition, the worst first.
+/// A problem of a partition. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Condition {
-    /// No broker leads it: it can be neither read nor written.
+    /// The partition has no leader, so it cannot be read or written.
     Offline,
-    /// Fewer replicas are in sync than `min.insync.replicas`: `acks=all` is refused.
+    /// The ISR is smaller than `min.insync.replicas`, so writes with `acks=all` are rejected.
     ReadOnly,
-    /// The leader cannot use the records in the bucket: consumers of old records wait.
+    /// The leader cannot read the tiered records in the bucket, so consumers of old records are blocked.
     RemoteUnavailable,
-    /// A replica is not in sync.
+    /// A replica is out of sync.
     UnderReplicated,
 }
 
 impl Cluster {
-    /// Looks at every partition.
+    /// Checks every partition.
     ///
     /// # Errors
-    /// No broker answers.
+    /// Fails if no broker responds.
     pub async fn health(&self) -> Result<Health> {
         let (topics, brokers) = (self.topics().await?, self.brokers().await?);
         let missing = self.brokers_away(&topics, &brokers).await;
@@ -119,7 +119,7 @@ impl Cluster {
         })
     }
 
-    /// Asks a broker which of the partitions that it leads have unavailable tiered records, and why.
+    /// Returns the partitions led by `broker` whose tiered records are unavailable, each with the cause.
     async fn remote_failures(&self, broker: i32, topics: &[Topic]) -> Vec<((String, i32), String)> {
         let earliest = |partition: &Partition| {
             ListOffsetsPartition::default().with_partition_index(partition.partition).with_timestamp(EARLIEST)
@@ -159,7 +159,7 @@ impl Cluster {
         let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
         let settings = match self.settings(&resources, Some(&[MIN_IN_SYNC_SETTING])).await {
             Ok(settings) => settings,
-            // A user that may not read settings still sees the rest.
+            // A user who may not describe configs still gets the rest of the report.
             Err(Error::Refused { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),
         };
@@ -171,7 +171,8 @@ impl Cluster {
         Ok(settings.into_iter().filter_map(minimum).collect())
     }
 
-    /// Brokers to which partitions are on their way. A user that may not ask is told of none.
+    /// Returns the adding replicas of each ongoing reassignment. The map is empty if the user may not list
+    /// reassignments.
     async fn moving(&self) -> HashMap<(String, i32), Vec<i32>> {
         let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None);
         let Ok(response) = self.ask_controller(&request, i16::MAX).await else { return HashMap::new() };
@@ -190,18 +191,18 @@ fn reasons(partition: &Partition, brokers: &BTreeSet<i32>, adding: &[i32]) -> Ve
         partition.replicas.iter().filter(|id| !partition.isr.contains(id) || partition.offline.contains(id));
     let reason = |id: &i32| {
         if !brokers.contains(id) {
-            format!("broker {id} does not run")
+            format!("broker {id} is down")
         } else if partition.offline.contains(id) {
-            format!("the disk of broker {id} is out of service")
+            format!("the log directory of broker {id} is offline")
         } else if adding.contains(id) {
-            format!("broker {id} is getting its copy")
+            format!("broker {id} is catching up after a reassignment")
         } else {
-            format!("broker {id} is behind")
+            format!("broker {id} is lagging")
         }
     };
     let mut reasons: Vec<String> = absent.map(reason).collect();
     if partition.leader.is_none() && reasons.is_empty() {
-        reasons.push("no leader is elected yet".to_owned());
+        reasons.push("no leader has been elected yet".to_owned());
     }
     reasons
 }
@@ -223,10 +224,10 @@ mod tests {
         assert_eq!(
             told,
             [
-                "broker 1 does not run",
-                "the disk of broker 2 is out of service",
-                "broker 3 is behind",
-                "broker 4 is getting its copy"
+                "broker 1 is down",
+                "the log directory of broker 2 is offline",
+                "broker 3 is lagging",
+                "broker 4 is catching up after a reassignment"
             ]
         );
     }

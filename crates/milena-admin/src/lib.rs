@@ -1,4 +1,4 @@
-//! What can be asked of a Kafka cluster: one set of operations behind the command line and the page.
+//! An async Kafka admin client, used by Milena's command line and web console.
 //!
 //! ```no_run
 //! # async fn example() -> milena_admin::Result<()> {
@@ -12,9 +12,16 @@
 //! # Ok(()) }
 //! ```
 //!
-//! A [`Cluster`] speaks to Apache Kafka and to Milena alike. Its operations return plain structs, ask brokers side by side, and
-//! try again what Kafka calls retriable, until [`Config::patience`] is over. How a broker is reached is a trait, [`Dial`], so
-//! that a port-forward or a connection within the process can stand behind it.
+//! [`Cluster`] is the entry point, and works with both Apache Kafka and Milena. [`Reader`] and [`Writer`]
+//! consume and produce records, and [`schemas`] talks to a schema registry. The [`Dial`] trait opens
+//! connections, so that a port-forward or an in-process stream can replace TCP.
+//!
+//! Invariants:
+//!
+//! - Operations query brokers concurrently, and retry retriable errors until [`Config::patience`] elapses.
+//! - Operations return plain structs. Their serialized fields are the `-o json` output of `milena`, so they
+//!   must stay stable.
+//! - Errors and `Debug` output never contain passwords, tokens or private keys.
 
 mod brokers;
 mod clients;

@@ -1,25 +1,25 @@
-//! Where brokers keep their logs, and how large these are.
+//! Describes the brokers' log directories and the size of each replica.
 
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 
 use crate::{Cluster, Error, Kafka, Result};
 
-/// A data directory of a broker.
+/// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogDir {
-    /// The broker.
+    /// The broker id.
     pub broker: i32,
-    /// Its path there.
+    /// The path on the broker.
     pub path: String,
-    /// Why it is out of service, if it is.
+    /// The error, if the directory is offline.
     pub error: Option<String>,
-    /// Bytes of its volume; none where the broker is too old to say.
+    /// The size of the volume in bytes, or `None` if the broker is too old to report it.
     pub total: Option<i64>,
-    /// Bytes of its volume that are free.
+    /// The free space on the volume, in bytes.
     pub free: Option<i64>,
-    /// What it holds.
+    /// The replicas in the directory.
     pub replicas: Vec<Replica>,
 }
 
@@ -27,18 +27,18 @@ pub struct LogDir {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Replica {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition number.
     pub partition: i32,
-    /// Its bytes.
+    /// The size, in bytes.
     pub size: i64,
-    /// Whether it is on its way here from another directory.
+    /// Whether this is a future replica that is being moved here from another directory.
     pub moving: bool,
 }
 
 impl LogDir {
-    /// Bytes of all logs.
+    /// Returns the total size of all replicas, in bytes.
     #[must_use]
     pub fn used(&self) -> i64 {
         self.replicas.iter().map(|replica| replica.size).sum()
@@ -46,10 +46,10 @@ impl LogDir {
 }
 
 impl Cluster {
-    /// The data directories of every broker that answers, brokers asked side by side.
+    /// Returns the log directories of every broker that responds.
     ///
     /// # Errors
-    /// None answers, or they may not be seen.
+    /// Fails if no broker responds, or the user may not describe log directories.
     pub async fn log_dirs(&self) -> Result<Vec<LogDir>> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Mirrors: how far behind they are, and the cut. Apache Kafka has none.
+//! Lists mirrors, and starts cutovers and failbacks. Apache Kafka has no mirrors.
 
 use std::collections::BTreeMap;
 
@@ -6,67 +6,67 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Error, Resource, Result};
 
-/// The setting of brokers that lists them.
+/// The read-only broker config that lists the mirrors.
 const MIRRORS_SETTING: &str = "milena.mirrors";
 
-/// A KafkaMirror, and its status.
+/// A KafkaMirror and its status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Mirror {
-    /// Its name.
+    /// The name of the KafkaMirror.
     pub name: String,
-    /// Where its source is.
+    /// The bootstrap servers of the source cluster.
     pub source: String,
-    /// Which cluster is to take records: `Source` or `Here`.
+    /// The cluster that should accept writes (`spec.serving`): `Source` or `Here`.
     pub wanted: String,
-    /// Which one does.
+    /// The cluster that currently accepts writes.
     pub serving: String,
-    /// How far a cut, or the way back, has come.
+    /// The phase of the cutover or failback.
     pub phase: String,
-    /// Whether the status speaks of what is wanted now.
+    /// Whether the status reflects the current spec.
     pub is_current: bool,
-    /// Whether the source is written to after the cut, so that it can serve again.
+    /// Whether records are replicated back to the source after cutover, which makes failback possible.
     pub keep_source_in_step: bool,
-    /// Records that only the source has.
+    /// The number of records that only the source has.
     pub records_behind: i64,
-    /// How long ago the topic that is furthest behind had all that the source had.
+    /// The largest time lag of any topic, in seconds.
     pub seconds_behind: i64,
-    /// How many topics it has.
+    /// The number of mirrored topics.
     pub topic_count: i64,
-    /// Those that are furthest behind, in that order.
+    /// The topics with the most lag, in descending order.
     pub topics: Vec<MirroredTopic>,
-    /// Its conditions.
+    /// The status conditions.
     pub conditions: Vec<MirrorCondition>,
-    /// What a cut without the source may have left there.
+    /// The records that a cutover without the source may have left behind.
     pub may_be_missing: Vec<MayBeMissing>,
 }
 
-/// How far one topic is behind its source.
+/// The lag of one mirrored topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirroredTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Records that only the source has.
+    /// The number of records that only the source has.
     pub records_behind: i64,
-    /// How long ago it had all that the source had.
+    /// The time since the topic was last caught up, in seconds.
     pub seconds_behind: i64,
 }
 
-/// A condition of a KafkaMirror.
+/// A status condition of a KafkaMirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorCondition {
-    /// `Ready`, `CaughtUp`, or a trouble.
+    /// The condition type: `Ready`, `CaughtUp`, or the name of a problem.
     #[serde(rename = "type")]
     pub kind: String,
     /// `True` or `False`.
     pub status: String,
-    /// Why, in one word.
+    /// The cause, in one CamelCase word.
     pub reason: String,
-    /// What happened, and what to do.
+    /// The details and the remedy.
     pub message: String,
-    /// Since when its status is so.
+    /// The time of the last status change.
     pub last_transition_time: String,
 }
 
@@ -74,41 +74,41 @@ pub struct MirrorCondition {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MayBeMissing {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// How many are known to be missing.
+    /// The number of records that are known to be missing.
     pub records: i64,
-    /// Whatever the source took after this time may be missing.
+    /// The time after which any record that the source accepted may be missing.
     pub since: Option<String>,
     /// The first offset that may be missing, by partition: `0:120,1:98`.
     pub from_offsets: String,
 }
 
-/// Which cluster is to take records.
+/// A request to change which cluster accepts writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorOrder {
-    /// This one, once it has all records.
+    /// Cut over to this cluster once it has all records.
     Cut,
-    /// This one, with the records that it has.
+    /// Cut over to this cluster without waiting for the source.
     CutWithoutSource,
-    /// The source.
+    /// Fail back to the source.
     Back,
 }
 
 impl Mirror {
-    /// The condition that says whether it does what is wanted.
+    /// Returns the `Ready` condition.
     #[must_use]
     pub fn ready(&self) -> Option<&MirrorCondition> {
         self.conditions.iter().find(|condition| condition.kind == "Ready")
     }
 
-    /// Whether it does.
+    /// Returns true if the `Ready` condition is true.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ready().is_some_and(|ready| ready.status == "True")
     }
 
-    /// Whether an order has been carried out.
+    /// Returns true if the cutover or failback has completed.
     #[must_use]
     pub fn has_done(&self, order: MirrorOrder) -> bool {
         let (serving, phase) =
@@ -118,19 +118,22 @@ impl Mirror {
 }
 
 impl Cluster {
-    /// The mirrors, by their names.
+    /// Returns all mirrors, sorted by name.
     ///
     /// # Errors
-    /// The user may not read brokers' settings, or the cluster has no mirrors: Apache Kafka, for one.
+    /// Fails if the user may not describe broker configs, or the cluster does not support mirrors (such as
+    /// Apache Kafka).
     pub async fn mirrors(&self) -> Result<Vec<Mirror>> {
         let brokers = self.brokers().await?;
-        let mut failed =
-            Error::Setting("this cluster knows no mirrors: ask the Milena that mirrors it".to_owned());
+        let mut failed = Error::Setting(
+            "this cluster does not support mirrors; connect to the Milena cluster that has the KafkaMirror"
+                .to_owned(),
+        );
         for broker in brokers {
             match self.json_lists(broker.id, vec![Resource::Broker(broker.id)], MIRRORS_SETTING).await {
                 Ok(lists) => match lists.into_values().next() {
                     Some(mirrors) => return Ok(mirrors),
-                    // During an upgrade another one may know them.
+                    // During a rolling upgrade, another broker may already support mirrors.
                     None => continue,
                 },
                 Err(error) if error.may_pass() => failed = error,
@@ -140,12 +143,12 @@ impl Cluster {
         Err(failed)
     }
 
-    /// Asks for the cut or for the way back, and does not wait for it.
+    /// Requests a cutover or failback, without waiting for it to complete.
     ///
     /// # Errors
-    /// There is no such mirror, or the user may not change brokers' settings.
+    /// Fails if the mirror does not exist, or the user may not alter broker configs.
     pub async fn order_mirror(&self, name: &str, order: MirrorOrder) -> Result<()> {
-        // Apache Kafka would store the setting, and do nothing.
+        // Check first, because Apache Kafka would store the config and do nothing.
         if !self.mirrors().await?.iter().any(|mirror| mirror.name == name) {
             return Err(Error::Missing(format!("mirror {name}")));
         }

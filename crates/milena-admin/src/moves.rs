@@ -1,41 +1,41 @@
-//! Partitions on their way from some brokers to others.
+//! Lists ongoing partition reassignments.
 
 use kafka_protocol::messages::{BrokerId, ListPartitionReassignmentsRequest};
 use serde::Serialize;
 
 use crate::{Cluster, Error, Result};
 
-/// How long the controller may take, in milliseconds.
+/// Timeout of the ListPartitionReassignments request, in milliseconds.
 const LIST_MOVES_TIMEOUT_MS: i32 = 10_000;
 
-/// A partition that moves.
+/// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Move {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// Its number.
+    /// The partition number.
     pub partition: i32,
-    /// All brokers that hold it now, or are to.
+    /// All current and target replicas.
     pub replicas: Vec<i32>,
-    /// Those of them to which it comes.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Those of them that it leaves.
+    /// The replicas that are being removed.
     pub removing: Vec<i32>,
 }
 
 impl Cluster {
-    /// All partitions that move.
+    /// Returns all ongoing reassignments.
     ///
     /// # Errors
-    /// The controller does not answer, or refuses.
+    /// Fails if the controller does not respond, or rejects the request.
     pub async fn moves(&self) -> Result<Vec<Move>> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(LIST_MOVES_TIMEOUT_MS)
             .with_topics(None);
         let response = self.ask_controller(&request, i16::MAX).await?;
         let message = response.error_message.as_deref();
-        Error::check(response.error_code, message, || "partitions that move".to_owned())?;
+        Error::check(response.error_code, message, || "partition reassignments".to_owned())?;
         let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
         let moves = response.topics.into_iter().flat_map(|topic| {
             let name = topic.name.to_string();

@@ -1,4 +1,4 @@
-//! Offsets of partitions: where their logs begin and end, and what was written when.
+//! Looks up partition offsets with ListOffsets.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,29 +12,30 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-/// Which offset of a partition is asked for.
+/// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The first that is there.
+    /// The log start offset.
     Earliest,
-    /// That of the next record.
+    /// The offset that the next record will get.
     Latest,
-    /// The first that was written at this time or later, in milliseconds since 1970; the latest where there is none.
+    /// The first offset with at least this timestamp, in milliseconds since the Unix epoch. Falls back to the
+    /// latest offset.
     Time(i64),
 }
 
 /// Offsets by topic and partition.
 pub type Offsets = BTreeMap<(String, i32), i64>;
 
-/// A partition, and what is asked of it.
+/// A topic, a partition, and the offset to look up.
 type Wanted = (String, i32, Place);
 
 impl Cluster {
-    /// An offset of every partition of these topics, leaders asked side by side. Partitions without a leader are left out.
-    /// With `committed`, the latest is the end of what transactions have committed.
+    /// Looks up one offset in every partition of `topics`, and omits partitions without a leader. If
+    /// `committed` is true, the latest offset is the last stable offset.
     ///
     /// # Errors
-    /// A leader does not answer, or refuses.
+    /// Fails if a leader does not respond, or rejects the request.
     pub async fn offsets(&self, topics: &[Topic], place: Place, committed: bool) -> Result<Offsets> {
         let every = topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| (topic.name.clone(), partition.partition, place))
@@ -42,10 +43,10 @@ impl Cluster {
         self.offsets_at(topics, every.collect(), committed).await
     }
 
-    /// The same with a place of its own for each of some partitions.
+    /// Like [`Cluster::offsets`], but with a separate lookup for each listed partition.
     ///
     /// # Errors
-    /// As [`Cluster::offsets`].
+    /// See [`Cluster::offsets`].
     pub async fn offsets_at(
         &self,
         topics: &[Topic],
@@ -66,7 +67,7 @@ impl Cluster {
             let mut failed = None;
             for (place, outcome) in join_all(shares.into_iter().map(ask)).await.into_iter().flatten() {
                 match outcome {
-                    // Nothing is as new as that.
+                    // No record is that recent, so use the latest offset.
                     Ok(offset) if offset < 0 => wanted.push((place.0, place.1, Place::Latest)),
                     Ok(offset) => {
                         found.insert((place.0, place.1), offset);
@@ -89,7 +90,7 @@ impl Cluster {
         }
     }
 
-    /// Asks one leader: an offset, or why there is none, for each partition.
+    /// Queries one leader, and returns an offset or an error for each partition.
     async fn ask_offsets(
         &self,
         leader: i32,
@@ -137,7 +138,7 @@ impl Cluster {
     }
 }
 
-/// The leader of each partition that has one.
+/// Returns the leader of each partition that has one.
 fn leaders(topics: &[Topic]) -> HashMap<String, HashMap<i32, i32>> {
     let of = |topic: &Topic| {
         let leaders = topic.partitions.iter().filter_map(|it| Some((it.partition, it.leader?))).collect();

@@ -1,4 +1,4 @@
-//! Requests and answers over one connection. Any number may be on their way; Kafka answers them in their order.
+//! Pipelines request and response frames over one connection. Kafka responds in request order.
 
 use std::{
     io,
@@ -14,14 +14,14 @@ use tokio::{
 
 use crate::Stream;
 
-/// No answer is larger. What other protocols begin with is, read as a length.
+/// Maximum response size, in bytes. The first bytes of other protocols exceed it when read as a length.
 const MAX_ANSWER: usize = 256 << 20;
-/// So much is read at once at least.
+/// Size of a read when the response length is not yet known, in bytes.
 const READ_BUFFER_BYTES: usize = 64 << 10;
-/// Requests that wait to be written.
+/// Maximum number of requests that wait to be written.
 const QUEUED_REQUESTS: usize = 64;
 
-/// The sending end.
+/// The handle for sending requests on a connection.
 pub struct Pipe {
     requests: mpsc::Sender<Request>,
     end: Arc<OnceLock<String>>,
@@ -40,7 +40,7 @@ struct Waiter {
 }
 
 impl Pipe {
-    /// Begins to speak on a connection, which ends with the pipe.
+    /// Spawns the I/O task for `stream`. Dropping the pipe closes the connection.
     pub fn new(stream: Box<dyn Stream>) -> Pipe {
         let (requests, queue) = mpsc::channel(QUEUED_REQUESTS);
         let end = Arc::new(OnceLock::new());
@@ -48,10 +48,10 @@ impl Pipe {
         Pipe { requests, end, task }
     }
 
-    /// Queues a whole frame behind those before. The answer is a frame without its length, from the correlation id on.
+    /// Queues a complete frame. The receiver gets the response frame without its length prefix.
     ///
     /// # Errors
-    /// Why the connection has ended.
+    /// Returns the reason if the connection is closed.
     pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
         let (answer, answered) = oneshot::channel();
         let request = Request { frame, waiter: Some(Waiter { correlation_id, answer }) };
@@ -61,32 +61,32 @@ impl Pipe {
     /// Queues a frame to which the broker sends no response.
     ///
     /// # Errors
-    /// The connection has ended.
+    /// Returns the reason if the connection is closed.
     pub async fn send_one_way(&self, frame: Bytes) -> Result<(), String> {
         self.requests.send(Request { frame, waiter: None }).await.map_err(|_| self.why())
     }
 
-    /// Ends the connection, and with it every request that waits.
+    /// Closes the connection, and fails all pending requests.
     pub fn close(&self, reason: &str) {
         let _ = self.end.set(reason.to_owned());
         self.task.abort();
     }
 
-    /// Whether nothing more can be asked here.
+    /// Returns true if the connection is closed.
     pub fn is_closed(&self) -> bool {
         self.requests.is_closed() || self.end.get().is_some()
     }
 
-    /// Why the connection has ended.
+    /// Returns the reason why the connection closed.
     pub fn why(&self) -> String {
-        self.end.get().cloned().unwrap_or_else(|| "the connection has ended".to_owned())
+        self.end.get().cloned().unwrap_or_else(|| "the connection is closed".to_owned())
     }
 }
 
 async fn run(stream: Box<dyn Stream>, queue: mpsc::Receiver<Request>, end: Arc<OnceLock<String>>) {
     let (read, write) = tokio::io::split(stream);
     let (waiters, waiting) = mpsc::unbounded_channel();
-    // Both live on until the reason is told: a caller that waits for an answer then finds it.
+    // Keep both futures alive until the reason is stored, so that a caller whose request fails can read it.
     tokio::pin! {
         let writing = write_requests(write, queue, waiters);
         let reading = read_answers(read, waiting);
@@ -122,11 +122,11 @@ async fn read_answers(
     let mut buffer = BytesMut::new();
     loop {
         let frame = next_frame(&mut read, &mut buffer).await?;
-        let waiter = waiting.recv().await.ok_or_else(|| invalid("an answer that nobody asked for"))?;
+        let waiter = waiting.recv().await.ok_or_else(|| invalid("received an unsolicited response"))?;
         if !frame.starts_with(&waiter.correlation_id.to_be_bytes()) {
-            return Err(invalid("the answer to another request"));
+            return Err(invalid("the response has the wrong correlation id"));
         }
-        // A caller that no longer waits does not need it.
+        // The caller may have stopped waiting.
         let _ = waiter.answer.send(frame);
     }
 }
@@ -136,7 +136,7 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
         let mut lacking = READ_BUFFER_BYTES;
         if let Some(first) = buffer.first_chunk::<4>() {
             let length = announced(first)?;
-            // All at once: a buffer that grows step by step is copied each time.
+            // Reserve the whole frame at once, because a buffer that grows in steps is copied each time.
             lacking = (4 + length).saturating_sub(buffer.len());
             if buffer.len() >= 4 + length {
                 buffer.advance(4);
@@ -145,7 +145,7 @@ async fn next_frame(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
         }
         buffer.reserve(lacking);
         if read.read_buf(buffer).await? == 0 {
-            let text = "the other end closes the connection";
+            let text = "the peer closed the connection";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }
     }
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn closing_ends_what_waits() {
+    async fn close_fails_pending_requests() {
         let (here, _there) = tokio::io::duplex(64);
         let pipe = Pipe::new(Box::new(here));
         let waits = pipe.send(1, frame(1, "q").into()).await.unwrap();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_reach_who_asked_in_their_order() {
+    async fn responses_match_requests_in_order() {
         let (here, mut there) = tokio::io::duplex(64);
         let pipe = Pipe::new(Box::new(here));
         let ask = |id| pipe.exchange(id, frame(id, "q").into());
@@ -205,18 +205,18 @@ mod tests {
         let (first, second, ()) = tokio::join!(ask(1), ask(2), answer);
         assert_eq!(first.unwrap()[4..], *b"a");
         assert_eq!(second.unwrap().len(), 1_004);
-        assert_eq!(ask(3).await.unwrap_err(), "the other end closes the connection");
+        assert_eq!(ask(3).await.unwrap_err(), "the peer closed the connection");
         assert!(pipe.is_closed());
     }
 
     #[tokio::test]
-    async fn what_is_not_kafka_is_named() {
+    async fn other_protocols_are_identified() {
         for (bytes, why) in [
             (&b"HTTP/1.1 400 Bad Request\r\n"[..], "the port speaks HTTP, not Kafka"),
             (&[21, 3, 3, 0, 2, 2, 10], "the port expects TLS"),
             (&[0xff; 8], "the port does not speak Kafka"),
             (&[0; 8], "the port does not speak Kafka"),
-            (&frame(7, "?"), "the answer to another request"),
+            (&frame(7, "?"), "the response has the wrong correlation id"),
         ] {
             let (here, mut there) = tokio::io::duplex(64);
             let pipe = Pipe::new(Box::new(here));

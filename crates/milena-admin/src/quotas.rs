@@ -1,4 +1,4 @@
-//! Quotas: how much users and clients may do in a second.
+//! Lists and alters client quotas.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -10,32 +10,32 @@ use serde::{Serialize, Serializer};
 
 use crate::{Cluster, Error, Result, units};
 
-/// Whose quotas: a user, a client by its `client.id`, a client of a user, or an address. Of each kind a name, or none for all that
-/// have none of their own.
+/// A quota entity: a user, a client id, both, or an IP address. Maps each entity type to a name, or to `None`
+/// for the default entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaOwner(BTreeMap<String, Option<String>>);
 
-/// Kafka's names of these kinds, and how people write them.
+/// Kafka's entity types, each with its short name for the command line.
 const OWNER_TYPES: [(&str, &str); 3] = [("user", "user"), ("client-id", "client"), ("ip", "ip")];
 
 impl FromStr for QuotaOwner {
     type Err = String;
 
-    /// `user/alice`, `client/app`, `user/alice,client/app`, `user/*`.
+    /// Parses `user/alice`, `client/app`, `user/alice,client/app` or `user/*`.
     fn from_str(text: &str) -> std::result::Result<QuotaOwner, String> {
         let part = |part: &str| {
             let (kind, name) = part.trim().split_once('/').filter(|(_, name)| !name.is_empty())?;
             let (kind, _) = OWNER_TYPES.iter().find(|(kafkas, ours)| [*kafkas, *ours].contains(&kind))?;
             Some(((*kind).to_owned(), (name != "*").then(|| name.to_owned())))
         };
-        // Other commas belong to a name: `user/CN=alice,O=Shop`.
+        // Other commas are part of a name, as in `user/CN=alice,O=Shop`.
         let mut cuts =
             text.match_indices(',').filter_map(|(at, _)| Some((text.get(..at)?, text.get(at + 1..)?)));
         let parts = match cuts.find_map(|(one, other)| part(one).zip(part(other))) {
             Some((one, other)) => (one.0 != other.0).then(|| BTreeMap::from([one, other])),
             None => part(text).filter(|_| !text.ends_with(',')).map(|only| BTreeMap::from([only])),
         };
-        parts.map(QuotaOwner).ok_or_else(|| "user/NAME, client/NAME, both with a comma between, or ip/ADDRESS is expected; * is every other one".to_owned())
+        parts.map(QuotaOwner).ok_or_else(|| "expected user/NAME, client/NAME, both separated by a comma, or ip/ADDRESS; use * for the default".to_owned())
     }
 }
 
@@ -53,34 +53,34 @@ impl Serialize for QuotaOwner {
     }
 }
 
-/// What an entity may do, by Kafka's names: `producer_byte_rate` and others.
+/// The quotas of one entity.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
-    /// Whose.
+    /// The entity.
     pub of: QuotaOwner,
-    /// Each limit.
+    /// The quota values by name, such as `producer_byte_rate`.
     pub limits: BTreeMap<String, f64>,
 }
 
-/// The value of a limit as people write it: a number, or of a byte rate `10 MiB/s`.
+/// Parses a quota value: a number, or for byte rates also a size such as `10 MiB/s`.
 ///
 /// # Errors
-/// What the limit takes.
+/// Returns a message that describes the valid values.
 pub fn parse_limit(name: &str, value: &str) -> std::result::Result<f64, String> {
     let (text, is_size) =
         (value.trim().trim_end_matches("/s").trim_end_matches('%'), name.ends_with("byte_rate"));
     let size = units::parse_size(text).filter(|_| is_size).map(|size| size.to_string());
     let number = size.as_deref().unwrap_or(text).parse().ok().filter(|number: &f64| number.is_finite());
     let sizes = if is_size { ", or a size such as 512KiB or 10 MiB" } else { "" };
-    number.ok_or_else(|| format!("{name} takes a number{sizes}, not {value:?}"))
+    number.ok_or_else(|| format!("{name} must be a number{sizes}, not {value:?}"))
 }
 
 impl Cluster {
-    /// All quotas that somebody has set.
+    /// Returns all configured quotas.
     ///
     /// # Errors
-    /// They may not be seen.
+    /// Fails if the user may not describe quotas.
     pub async fn quotas(&self) -> Result<Vec<Quotas>> {
         let request = DescribeClientQuotasRequest::default();
         let response = self
@@ -103,10 +103,10 @@ impl Cluster {
         Ok(all)
     }
 
-    /// Sets limits of an entity, and takes those away that have no value.
+    /// Sets the quotas of an entity, and removes those whose value is `None`.
     ///
     /// # Errors
-    /// The cluster refuses it.
+    /// Fails if the cluster rejects the change.
     pub async fn change_quotas(
         &self,
         of: &QuotaOwner,
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entities_are_written_as_they_are_read() {
+    fn entities_round_trip() {
         for text in [
             "user/alice",
             "client/app",

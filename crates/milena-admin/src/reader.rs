@@ -1,4 +1,4 @@
-//! Reading records of a topic: from a place on, up to where it ends now or as they come.
+//! Reads a topic from a start position, either up to its current end or following new records.
 
 pub(crate) mod fetched;
 mod in_order;
@@ -23,96 +23,95 @@ pub use in_order::InOrder;
 
 use crate::{Cluster, Error, Place, Record, Result, connection::Connection};
 
-/// The newest version that names topics; later ones have ids.
+/// The last Fetch version that identifies topics by name instead of id.
 const READER_FETCH_VERSION: i16 = 12;
-/// How long a leader that has nothing new may wait with its answer.
+/// Maximum time that a leader holds a fetch when it has no new records.
 const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
-/// How long a partition without a leader is left alone.
+/// Delay before refreshing metadata after a failed fetch.
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(200);
-/// At most so much of all partitions together is in an answer, unless one batch is larger.
+/// Maximum size of a fetch response in bytes, unless a single batch is larger.
 const READER_FETCH_BYTES: i32 = 16 << 20;
-/// The same of one partition.
+/// Maximum bytes per partition in a fetch response, unless a single batch is larger.
 const MAX_PARTITION_BYTES: i32 = 1 << 20;
 
-/// What is to be read.
+/// The records to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// Its partitions, all if there are none.
+    /// The partitions to read. Empty means all.
     pub partitions: Vec<i32>,
-    /// Where to begin.
+    /// The start position.
     pub start: Start,
-    /// Records written before this time alone, in milliseconds since 1970.
+    /// The timestamp at which to stop, exclusive, in milliseconds since the Unix epoch.
     pub before: Option<i64>,
-    /// Whether to go on at the end and wait for new records.
+    /// Whether to wait for new records at the end of the log.
     pub follow: bool,
-    /// Whether records of transactions that are open or were aborted are left out, as a consumer with
-    /// `isolation.level=read_committed` does.
+    /// Whether to skip records of open and aborted transactions, like `isolation.level=read_committed`.
     pub committed: bool,
-    /// [`Cluster::read`] ends after so many records.
+    /// The maximum number of records that [`Cluster::read`] returns.
     pub limit: usize,
 }
 
-/// Where to begin in each partition.
+/// The start position in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// At the first record that is there.
+    /// The log start offset.
     Earliest,
-    /// At the end: only new records.
+    /// The end of the log, so that only new records are read.
     Latest,
-    /// At this offset, or the first one after it.
+    /// This offset, or the next one that exists.
     Offset(i64),
-    /// At the first record of this time or later, in milliseconds since 1970.
+    /// The first record with at least this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
-    /// So many offsets before the end.
+    /// This many offsets before the end.
     Last(i64),
 }
 
 impl Query {
-    /// A whole topic from a place on, up to where it ends now.
+    /// Creates a query for all partitions, from `start` to the current end.
     #[must_use]
     pub fn new(topic: &str, start: Start, limit: usize) -> Query {
         let topic = topic.to_owned();
         Query { topic, partitions: Vec::new(), start, before: None, follow: false, committed: true, limit }
     }
 
-    /// The newest records of a topic.
+    /// Creates a query for the newest `limit` records of a topic.
     #[must_use]
     pub fn newest(topic: &str, limit: usize) -> Query {
         Query::new(topic, Start::Last(i64::try_from(limit).unwrap_or(i64::MAX)), limit)
     }
 }
 
-/// Reads a topic, all leaders side by side.
+/// Reads one topic, fetching from all leaders concurrently.
 pub struct Reader {
     cluster: Cluster,
     query: Query,
     positions: BTreeMap<i32, Position>,
-    /// Partitions that are not asked for more just now.
+    /// Paused partitions, which are not fetched.
     held: BTreeSet<i32>,
-    /// Whether it begins where each partition does.
+    /// Whether every partition starts at its log start offset.
     whole: bool,
-    /// Connections of leaders that are not asked just now.
+    /// Connections to leaders without a fetch in flight.
     idle: HashMap<i32, Connection>,
-    /// Leaders that are.
+    /// Leaders with a fetch in flight.
     busy: BTreeSet<i32>,
     answers: FuturesUnordered<BoxFuture<'static, Answer>>,
-    /// What went wrong, and is to be looked at.
+    /// The last fetch error, which the next iteration handles.
     trouble: Option<Error>,
-    /// When something came last.
+    /// The time when records last arrived.
     progress: Instant,
 }
 
-/// Where the reader is in a partition.
+/// The reader's position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
     leader: Option<i32>,
     /// The next offset to read.
     next: i64,
-    /// The first that is not read any more.
+    /// The offset at which to stop, exclusive.
     end: Option<i64>,
-    /// Since when it cannot be read.
+    /// The time since which fetches have been failing.
     away: Option<Instant>,
 }
 
@@ -122,10 +121,10 @@ struct Answer {
 }
 
 impl Cluster {
-    /// Reads records and comes back with them: those with the oldest time first.
+    /// Reads the records of `query`, and returns them oldest first.
     ///
     /// # Errors
-    /// The topic does not exist or may not be read, or a leader does not answer.
+    /// Fails if the topic does not exist, the user may not read it, or a leader does not respond.
     pub async fn read(&self, query: &Query) -> Result<Vec<Record>> {
         if matches!(query.start, Start::Last(_)) {
             return Ok(self.newest(query).await?.0);
@@ -141,11 +140,11 @@ impl Cluster {
         Ok(records)
     }
 
-    /// Reads the newest records, up to the query's limit, and comes back with a reader that goes on behind them: it ends at
-    /// once, unless the query follows.
+    /// Returns the newest records, up to the query's limit, and a reader that continues after them. Unless
+    /// the query follows, that reader is already at its end.
     ///
     /// # Errors
-    /// As [`Cluster::read`].
+    /// See [`Cluster::read`].
     pub async fn newest(&self, query: &Query) -> Result<(Vec<Record>, Reader)> {
         let limit = i64::try_from(query.limit).unwrap_or(i64::MAX);
         let mut offsets = limit;
@@ -156,7 +155,7 @@ impl Cluster {
             while let Some(more) = reader.next().await? {
                 records.extend(more);
             }
-            // Offsets may be of transactions' markers, or gone by compaction.
+            // Transaction markers and compaction leave offsets without records, so widen the range.
             if records.len() < query.limit && !reader.whole {
                 offsets = offsets.saturating_mul(8).max(8);
                 continue;
@@ -171,7 +170,8 @@ impl Cluster {
     }
 }
 
-/// By time, and those of a partition in their order there: clocks and clients may give a later one an earlier time.
+/// Sorts records by timestamp, but keeps the offset order within a partition, where timestamps can go
+/// backward.
 fn sort(records: &mut Vec<Record>) {
     records.sort_unstable_by_key(|record| (record.partition, record.offset));
     let (mut partition, mut latest) = (None, None);
@@ -188,10 +188,10 @@ fn sort(records: &mut Vec<Record>) {
 }
 
 impl Reader {
-    /// Finds where to begin.
+    /// Creates a reader, and resolves its start and end offsets.
     ///
     /// # Errors
-    /// The topic or a partition does not exist, or a leader does not answer.
+    /// Fails if the topic or a partition does not exist, or a leader does not respond.
     pub async fn new(cluster: &Cluster, query: Query) -> Result<Reader> {
         let mut topic = cluster.topic(&query.topic).await?;
         for partition in &query.partitions {
@@ -247,11 +247,11 @@ impl Reader {
         })
     }
 
-    /// The next records; none where all is read. It may be dropped while it waits, and called again.
+    /// Returns the next records, or `None` at the end. This method is cancel safe.
     ///
     /// # Errors
-    /// The topic is gone or may not be read, or a partition cannot be read for longer than
-    /// [`crate::Config::patience`].
+    /// Fails if the topic was deleted, the user may not read it, or a partition is unavailable for longer
+    /// than [`crate::Config::patience`].
     pub async fn next(&mut self) -> Result<Option<Vec<Record>>> {
         loop {
             if let Some(error) = self.trouble.take() {
@@ -282,36 +282,36 @@ impl Reader {
             if !self.query.follow && self.progress.elapsed() >= self.cluster.config().patience {
                 return Err(Error::Malformed {
                     what: format!("the rest of topic {}", self.query.topic),
-                    reason: "its leaders show no more, although more was there".to_owned(),
+                    reason: "the leaders stopped returning records before the expected end offset".to_owned(),
                 });
             }
         }
     }
 
-    /// Goes on behind the end that it had.
+    /// Removes the end offsets, so that the reader follows new records.
     fn follow(&mut self) {
         self.query.follow = true;
         self.held.clear();
         self.positions.values_mut().for_each(|position| position.end = None);
     }
 
-    /// Leaves these partitions alone, and asks for the others.
+    /// Pauses `partitions`, and resumes all others.
     fn hold(&mut self, partitions: BTreeSet<i32>) {
         self.held = partitions;
         self.progress = Instant::now();
     }
 
-    /// Whether there is more of a partition that is not held.
+    /// Returns true if an unpaused partition has not reached its end.
     fn wants_more(&self) -> bool {
         self.positions.keys().any(|partition| !self.held.contains(partition) && self.has_more(*partition))
     }
 
-    /// Whether a partition is not read to its end.
+    /// Returns true if `partition` has not reached its end.
     fn has_more(&self, partition: i32) -> bool {
         self.positions.get(&partition).is_some_and(|position| !position.is_at_end())
     }
 
-    /// What is new in an answer. What went wrong is left to be looked at.
+    /// Returns the new records in a response, and advances the positions. Stores any error in `trouble`.
     fn take(&mut self, response: FetchResponse) -> Vec<Record> {
         let mut records = Vec::new();
         let topic = &self.query.topic;
@@ -322,7 +322,7 @@ impl Reader {
             let partition = data.partition_index;
             let Some(position) = self.positions.get_mut(&partition) else { continue };
             if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                // What was there is deleted by now, or the log was cut.
+                // Retention deleted the offset, or the log was truncated.
                 let there = data.log_start_offset..=data.high_watermark;
                 position.next = if position.next < *there.start() { *there.start() } else { *there.end() };
                 continue;
@@ -334,7 +334,8 @@ impl Reader {
             });
             match read {
                 Ok(next) => {
-                    // An answer may reach behind the end: a reader that follows later begins at the end.
+                    // A response can extend past the end offset. Stop there, so that a later `follow` misses
+                    // nothing.
                     position.next = position.end.map_or(next, |end| next.min(end));
                     position.away = None;
                 }
@@ -347,7 +348,8 @@ impl Reader {
         records
     }
 
-    /// Waits a little and looks which brokers lead now.
+    /// Waits briefly, then refreshes the partition leaders. Returns `error` if it is permanent or has lasted
+    /// too long.
     async fn find_leaders(&mut self, error: Error) -> Result<()> {
         let patience = self.cluster.config().patience;
         let given_up = |position: &Position| position.away.is_some_and(|since| since.elapsed() >= patience);
@@ -369,7 +371,7 @@ impl Reader {
         }
     }
 
-    /// Asks every leader that is not asked yet.
+    /// Sends a fetch to every leader that has none in flight.
     fn ask_leaders(&mut self) {
         let mut shares: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         let wanted = self.positions.iter_mut();

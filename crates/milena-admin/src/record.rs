@@ -1,4 +1,4 @@
-//! Records as people and programs see them.
+//! Consumed records and their JSON form.
 
 use bytes::Bytes;
 use milena_records as records;
@@ -7,31 +7,32 @@ use serde::{
     ser::{SerializeMap as _, Serializer},
 };
 
-/// A record out of a partition.
+/// A record read from a partition.
 ///
-/// As JSON a key, a value and a header's value is text, or where it is none, base64 under `keyBase64` and `valueBase64`.
+/// In JSON, keys, values and header values are strings. Invalid UTF-8 goes to `keyBase64` or `valueBase64`
+/// instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its partition.
+    /// The partition number.
     pub partition: i32,
-    /// Its offset.
+    /// The offset.
     pub offset: i64,
-    /// Milliseconds since 1970; none where it has no time.
+    /// The timestamp in milliseconds since the Unix epoch, if the record has one.
     pub timestamp: Option<i64>,
-    /// Its key.
+    /// The key.
     pub key: Option<Bytes>,
-    /// Its value; none in a tombstone, which deletes its key.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers in their order; a name may come twice.
+    /// The headers, in order. A name can repeat.
     pub headers: Vec<Header>,
 }
 
-/// A header of a record.
+/// A record header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Its name; what is no UTF-8 is replaced.
+    /// The name, with invalid UTF-8 replaced.
     pub key: String,
-    /// Its value.
+    /// The value.
     pub value: Option<Bytes>,
 }
 
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_that_are_no_text_are_base64() {
+    fn invalid_utf8_is_serialized_as_base64() {
         let record = Record {
             partition: 1,
             offset: 2,

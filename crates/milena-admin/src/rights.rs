@@ -1,4 +1,4 @@
-//! What each user may do: Kafka's access control lists.
+//! Lists, creates and deletes ACLs.
 
 use kafka_protocol::{
     ResponseError,
@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Result};
 
-/// Gives a type of Kafka's protocol its names and codes, both ways.
+/// Defines an enum whose variants each have a Kafka protocol code and a name.
 macro_rules! codes {
     ($(#[$doc:meta])* $type:ident { $($(#[$about:meta])* $name:ident = $code:literal $text:literal,)* }) => {
         $(#[$doc])*
@@ -21,10 +21,10 @@ macro_rules! codes {
         pub enum $type { $($(#[$about])* $name,)* }
 
         impl $type {
-            /// All of them.
+            /// All variants.
             pub const ALL: &[$type] = &[$($type::$name,)*];
 
-            /// Its name.
+            /// Returns the name used on the command line and in JSON.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $($type::$name => $text,)* }
@@ -42,11 +42,11 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What a right is for.
+    /// The resource type of an ACL.
     ResourceKind {
         /// A topic.
         Topic = 2 "topic",
-        /// A group of consumers.
+        /// A consumer group.
         Group = 3 "group",
         /// The cluster itself.
         Cluster = 4 "cluster",
@@ -60,92 +60,93 @@ codes! {
 }
 
 codes! {
-    /// What may be done.
+    /// The operation of an ACL.
     Operation {
-        /// Everything.
+        /// All operations.
         All = 2 "all",
         /// Read records or join a group.
         Read = 3 "read",
         /// Write records.
         Write = 4 "write",
-        /// Make topics.
+        /// Create topics.
         Create = 5 "create",
-        /// Delete.
+        /// Delete a resource or its records.
         Delete = 6 "delete",
-        /// Add partitions, change what is there.
+        /// Alter a resource, such as by adding partitions.
         Alter = 7 "alter",
-        /// See that it is there.
+        /// Describe a resource.
         Describe = 8 "describe",
-        /// What brokers do.
+        /// Send inter-broker requests.
         ClusterAction = 9 "cluster-action",
-        /// See settings.
+        /// Describe configs.
         DescribeConfigs = 10 "describe-configs",
-        /// Change settings.
+        /// Alter configs.
         AlterConfigs = 11 "alter-configs",
         /// Write idempotently.
         IdempotentWrite = 12 "idempotent-write",
-        /// Make delegation tokens.
+        /// Create delegation tokens.
         CreateTokens = 13 "create-tokens",
-        /// See delegation tokens.
+        /// Describe delegation tokens.
         DescribeTokens = 14 "describe-tokens",
-        /// Prepare transactions in two phases.
+        /// Take part in two-phase commit.
         TwoPhaseCommit = 15 "two-phase-commit",
     }
 }
 
 codes! {
-    /// Which names a right is for.
+    /// The pattern type of an ACL.
     Pattern {
-        /// That name.
+        /// Matches the exact name.
         Literal = 3 "literal",
-        /// Every name that begins so.
+        /// Matches every name with this prefix.
         Prefixed = 4 "prefixed",
     }
 }
 
-/// A right, or its denial.
+/// An ACL that allows or denies an operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Right {
-    /// Who: `User:alice`, or `User:*` for everybody.
+    /// The principal, such as `User:alice`, or `User:*` for all users.
     pub principal: String,
-    /// What it is for.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// Which names.
+    /// The pattern type.
     pub pattern: Pattern,
-    /// The name; `*` is all of them.
+    /// The resource name, or `*` for all resources of the type.
     pub name: String,
-    /// What may be done.
+    /// The operation.
     pub operation: Operation,
-    /// Whether it may; a denial goes before every right.
+    /// Whether the ACL allows or denies. A deny ACL overrides every allow ACL.
     pub allowed: bool,
-    /// From which host; `*` is all of them.
+    /// The client host, or `*` for all hosts.
     pub host: String,
 }
 
-/// Which rights are meant: all that agree in what is given.
+/// A filter for listing ACLs. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RightFilter {
-    /// Who.
+    /// The principal.
     pub principal: Option<String>,
-    /// What they are for.
+    /// The resource type.
     pub kind: Option<ResourceKind>,
-    /// Those that apply to this name.
+    /// A resource name. Matches the literal, prefixed and wildcard ACLs that apply to it.
     pub name: Option<String>,
 }
 
-/// In a filter: any.
+/// The filter code that matches any value.
 const ACL_FILTER_ANY: i8 = 1;
-/// In a filter: every pattern that applies to the name.
+/// The pattern filter that matches every pattern that applies to a name.
 const ACL_PATTERN_MATCH: i8 = 2;
 const ACL_DENY: i8 = 2;
 const ACL_ALLOW: i8 = 3;
 
 impl Cluster {
-    /// The rights that a filter means.
+    /// Returns the ACLs that match `filter`.
     ///
     /// # Errors
-    /// They may not be seen. A cluster that checks no rights has none, which is [`ResponseError::SecurityDisabled`].
+    /// Fails if the user may not describe ACLs, or with [`ResponseError::SecurityDisabled`] if authorization
+    /// is disabled.
     pub async fn rights(&self, filter: &RightFilter) -> Result<Vec<Right>> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
         let request = DescribeAclsRequest::default()
@@ -160,13 +161,13 @@ impl Cluster {
             .persist(async || {
                 let response = self.ask_any(&request, i16::MAX).await?;
                 let message = response.error_message.as_deref();
-                Error::check(response.error_code, message, || "rights".to_owned()).map(|()| response)
+                Error::check(response.error_code, message, || "ACLs".to_owned()).map(|()| response)
             })
             .await?;
         let mut rights = Vec::new();
         for resource in &response.resources {
             for acl in &resource.acls {
-                // What a later Kafka knows is passed over.
+                // Skip ACLs with codes from a newer Kafka version.
                 let kind = ResourceKind::from_code(resource.resource_type);
                 let pattern = Pattern::from_code(resource.pattern_type);
                 let operation = Operation::from_code(acl.operation);
@@ -188,10 +189,10 @@ impl Cluster {
         Ok(rights)
     }
 
-    /// Grants rights, or denies what they name.
+    /// Creates ACLs.
     ///
     /// # Errors
-    /// The cluster refuses one of them.
+    /// Fails if the cluster rejects any of them.
     pub async fn add_rights(&self, rights: &[Right]) -> Result<()> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let creation = |right: &Right| {
@@ -207,17 +208,17 @@ impl Cluster {
         let request = CreateAclsRequest::default().with_creations(rights.iter().map(creation).collect());
         self.persist(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.results {
-                Error::check(result.error_code, result.error_message.as_deref(), || "rights".to_owned())?;
+                Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
             }
             Ok(())
         })
         .await
     }
 
-    /// Takes exactly these rights away. Those that are gone already are no error.
+    /// Deletes exactly these ACLs. An ACL that does not exist is not an error.
     ///
     /// # Errors
-    /// The cluster refuses it.
+    /// Fails if the cluster rejects the request.
     pub async fn remove_rights(&self, rights: &[Right]) -> Result<()> {
         let text = |text: &String| Some(StrBytes::from_string(text.clone()));
         let filter = |right: &Right| {
@@ -233,7 +234,7 @@ impl Cluster {
         let request = DeleteAclsRequest::default().with_filters(rights.iter().map(filter).collect());
         self.persist(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.filter_results {
-                Error::check(result.error_code, result.error_message.as_deref(), || "rights".to_owned())?;
+                Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
             }
             Ok(())
         })
@@ -242,7 +243,7 @@ impl Cluster {
 }
 
 impl Error {
-    /// Whether the cluster does not check any rights.
+    /// Returns true if the request failed because authorization is disabled.
     #[must_use]
     pub fn is_security_disabled(&self) -> bool {
         self.kafka().is_some_and(|error| error.is(ResponseError::SecurityDisabled))

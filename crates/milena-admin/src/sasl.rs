@@ -1,4 +1,4 @@
-//! What a client sends to prove itself, message by message.
+//! The client side of SASL exchanges.
 
 mod issuer;
 mod scram;
@@ -12,13 +12,13 @@ pub use issuer::request_token;
 use scram::Scram;
 pub use scram::salted;
 
-/// One proof, for one connection.
+/// The state of one SASL exchange.
 pub enum Proof {
-    /// One message, and what the broker says to it.
+    /// A mechanism with a single client message: PLAIN or OAUTHBEARER.
     Single {
-        /// What is sent.
+        /// The message.
         message: Bytes,
-        /// Whether it was.
+        /// Whether the message was sent.
         sent: bool,
     },
     /// SCRAM.
@@ -26,10 +26,10 @@ pub enum Proof {
 }
 
 impl Proof {
-    /// Begins one.
+    /// Starts an exchange.
     ///
     /// # Errors
-    /// When the token's file cannot be read, its issuer gives none, or no random number can be had.
+    /// Fails if the token cannot be read or requested, or the random number generator fails.
     pub async fn new(sasl: &Sasl) -> Result<Proof, String> {
         let single = |message: String| Proof::Single { message: message.into(), sent: false };
         let bearer = |token: &str, extensions: &[String]| {
@@ -50,17 +50,18 @@ impl Proof {
         })
     }
 
-    /// The next message, given the broker's answer to the last one, which is empty at first. None: it is done.
+    /// Returns the next message, or `None` when the exchange is complete. `answer` is the broker's last
+    /// response, and is empty on the first call.
     ///
     /// # Errors
-    /// Why the broker's answer is not believed.
+    /// Fails if the broker's response is invalid or reports an error.
     pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
         match self {
             Proof::Single { message, sent: sent @ false } => {
                 *sent = true;
                 Ok(Some(message.clone()))
             }
-            // A broker that refuses a token says why in JSON (RFC 7628), and the proof is over.
+            // A broker that rejects a token sends the reason as JSON (RFC 7628).
             Proof::Single { .. } if !answer.is_empty() => Err(String::from_utf8_lossy(answer).into_owned()),
             Proof::Single { .. } => Ok(None),
             Proof::Scram(scram) => scram.next(answer),

@@ -1,4 +1,4 @@
-//! Reading parts of several partitions at once, without keeping them.
+//! Streams offset ranges of several partitions to a callback, with bounded memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,40 +14,40 @@ use kafka_protocol::{
 
 use crate::{Cluster, Error, Place, Record, Result, Topic, reader::fetched};
 
-/// The newest version that names topics; later ones have ids.
+/// The last Fetch version that identifies topics by name instead of id.
 const SCAN_FETCH_VERSION: i16 = 12;
-/// At most so much is in an answer, unless one batch is larger.
+/// Maximum size of a fetch response in bytes, unless a single batch is larger.
 const SCAN_FETCH_BYTES: i32 = 4 << 20;
 
-/// So much of a partition is fetched where single records are wanted.
+/// Bytes to fetch per partition when only single records are needed.
 const PEEK_BYTES: i32 = 32 << 10;
 
-/// A part of a partition.
+/// An offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The partition.
+    /// The partition number.
     pub partition: i32,
     /// The first offset to read.
     pub from: i64,
-    /// The first one behind it.
+    /// The end offset, exclusive.
     pub to: i64,
 }
 
 impl Cluster {
-    /// Hands every committed record of these parts to `see`, in the order of offsets within a partition. Leaders are asked side
-    /// by side, and no more than a few megabytes of each are in memory at a time.
+    /// Calls `see` for every committed record in `spans`, in offset order within each partition. Fetches from
+    /// all leaders concurrently, and buffers at most a few megabytes per leader.
     ///
     /// # Errors
-    /// A partition has no leader, or its leader does not answer, or refuses.
+    /// Fails if a partition has no leader, or its leader does not respond or rejects the request.
     pub async fn scan(&self, topic: &Topic, spans: Vec<Span>, mut see: impl FnMut(Record)) -> Result<()> {
         let see_all = |_: &mut Span, records: Vec<Record>| records.into_iter().for_each(&mut see);
         self.fetch_spans(topic, spans, true, SCAN_FETCH_BYTES, see_all).await
     }
 
-    /// Hands the first record of each span to `see`, with the span. With `committed` it passes over aborted transactions.
+    /// Calls `see` with each span and its first record. If `committed` is true, skips aborted transactions.
     ///
     /// # Errors
-    /// As [`Cluster::scan`].
+    /// See [`Cluster::scan`].
     pub async fn first_records(
         &self,
         topic: &Topic,
@@ -84,7 +84,8 @@ impl Cluster {
         self.fetch_spans(topic, covers, committed, PEEK_BYTES, pick).await
     }
 
-    /// Reads one span of each partition. `see` gets records with what is left of their span, and may shorten that.
+    /// Reads one span per partition. `see` gets the records and the remainder of their span, which it may
+    /// shorten.
     async fn fetch_spans(
         &self,
         topic: &Topic,
@@ -119,14 +120,15 @@ impl Cluster {
                 let mut response = response?;
                 self.add_log_starts(topic, &mut response).await?;
                 if !take(response, &topic.name, committed, &mut left, &mut see)? {
-                    // The log was cut since its end was asked for: there is no more of these.
+                    // The log was truncated after its end offset was looked up, so these spans have no more
+                    // records.
                     left.retain(|span| !asked.contains(&span.partition));
                 }
             }
         }
     }
 
-    /// Adds where a log begins that lacks the offset asked for: leaders leave that out of their refusal.
+    /// Adds the log start offset to `OFFSET_OUT_OF_RANGE` errors, because leaders omit it.
     async fn add_log_starts(&self, topic: &Topic, response: &mut FetchResponse) -> Result<()> {
         for answer in &mut response.responses {
             for data in &mut answer.partitions {
@@ -149,7 +151,7 @@ impl Cluster {
     ) -> Result<FetchResponse> {
         let name = StrBytes::from_string(topic.to_owned());
         let topic = FetchTopic::default().with_topic(name.into()).with_partitions(partitions);
-        // What is asked for is there: nothing is waited for.
+        // The records already exist, so the leader does not need to wait.
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_min_bytes(0)
@@ -161,7 +163,7 @@ impl Cluster {
     }
 }
 
-/// Hands on what an answer has, and notes how far each part is read. Says whether that is further than before.
+/// Passes the records of a response to `see`, and advances the spans. Returns true if any span advanced.
 fn take(
     response: FetchResponse,
     topic: &str,
@@ -177,7 +179,7 @@ fn take(
         };
         let what = || format!("partition {} of topic {topic}", span.partition);
         if data.error_code == ResponseError::OffsetOutOfRange.code() {
-            // Deleted meanwhile, or behind the end.
+            // The offset was deleted in the meantime, or is past the end.
             span.from = if data.log_start_offset > span.from { data.log_start_offset } else { span.to };
             moved = true;
             continue;

@@ -1,4 +1,5 @@
-//! Schemas in a registry with Confluent's REST interface: the cluster's own, or one that the settings name.
+//! A client for schema registries with Confluent's REST API: the cluster's built-in registry, or the one in
+//! `schema.registry.url`.
 
 mod client;
 mod decoder;

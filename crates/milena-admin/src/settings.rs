@@ -1,4 +1,4 @@
-//! Settings of topics, brokers and groups: their values, where these come from, and changes.
+//! Describes and alters the configs of topics, brokers and groups.
 
 mod defaults;
 
@@ -18,7 +18,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{Cluster, Error, Result};
 
-/// What has settings.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
     /// A topic.
@@ -27,9 +27,9 @@ pub enum Resource {
     Broker(i32),
     /// The log levels of a broker, by module.
     LogLevels(i32),
-    /// All brokers together.
+    /// The cluster-wide defaults for all brokers.
     Brokers,
-    /// A group of consumers.
+    /// A consumer group.
     Group(String),
 }
 
@@ -64,43 +64,43 @@ impl std::fmt::Display for Resource {
     }
 }
 
-/// A setting as it applies.
+/// A config entry with its effective value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Setting {
-    /// Its name.
+    /// The config key.
     pub name: String,
-    /// Its value; none where there is none, or it is a secret.
+    /// The value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// Where the value comes from.
+    /// The source of the value.
     pub source: Source,
-    /// What it would be if nobody had set it; none where the cluster does not tell.
+    /// The default value, if the cluster reports it.
     pub default: Option<String>,
-    /// Whether it is a secret, whose value is never told.
+    /// Whether the config is sensitive, in which case brokers never return its value.
     pub secret: bool,
-    /// Whether it takes a restart, or cannot be changed at all.
+    /// Whether the config cannot be changed at runtime.
     pub read_only: bool,
-    /// What it does, as the cluster describes it.
+    /// The documentation from the broker.
     pub documentation: Option<String>,
 }
 
-/// Where a value was set.
+/// The source of a config value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Source {
-    /// The topic itself.
+    /// A topic config.
     Topic,
-    /// This broker's own setting, which changes without a restart.
+    /// A dynamic config of this broker.
     Broker,
-    /// The same of all brokers.
+    /// A dynamic cluster-wide default.
     Brokers,
-    /// The broker's file or command line.
+    /// A static broker config, from a file or the command line.
     File,
-    /// The group itself.
+    /// A group config.
     Group,
-    /// Nobody.
+    /// The built-in default.
     Default,
-    /// The cluster does not say.
+    /// The cluster reported no known source.
     Unknown,
 }
 
@@ -119,7 +119,7 @@ impl Source {
 }
 
 impl Setting {
-    /// Whether somebody has set it.
+    /// Returns true if the config was set explicitly.
     #[must_use]
     pub fn is_changed(&self) -> bool {
         !matches!(self.source, Source::Default | Source::Unknown)
@@ -143,10 +143,11 @@ impl Setting {
 }
 
 impl Cluster {
-    /// The settings of several things, by name; with `names` these alone. Each broker is asked for its own.
+    /// Returns the configs of each resource, sorted by key and limited to `names` if given. Broker configs
+    /// come from that broker.
     ///
     /// # Errors
-    /// One of them does not exist or may not be seen.
+    /// Fails if a resource does not exist, or the user may not describe its configs.
     pub async fn settings(
         &self,
         resources: &[Resource],
@@ -202,10 +203,10 @@ impl Cluster {
         Ok(found)
     }
 
-    /// All settings of one thing by name, each with its default.
+    /// Returns all configs of one resource, sorted by key, with their defaults.
     ///
     /// # Errors
-    /// It does not exist or may not be seen.
+    /// Fails if the resource does not exist, or the user may not describe its configs.
     pub async fn settings_with_defaults(&self, of: &Resource) -> Result<Vec<Setting>> {
         let mut settings =
             self.settings(std::slice::from_ref(of), None).await?.remove(of).unwrap_or_default();
@@ -215,8 +216,8 @@ impl Cluster {
         Ok(settings)
     }
 
-    /// The lists that a broker of Milena gives as JSON in a read-only setting, by the resources' names. Other brokers give none.
-    /// Without `broker` any is asked.
+    /// Reads a JSON list that Milena brokers expose as a read-only config, keyed by resource name. Other
+    /// brokers return nothing. If `broker` is `None`, queries any broker.
     pub(crate) async fn json_lists<T: DeserializeOwned>(
         &self,
         broker: impl Into<Option<i32>>,
@@ -247,10 +248,10 @@ impl Cluster {
         Ok(lists)
     }
 
-    /// Changes some settings and leaves the others; without a value one goes back to what it is by default.
+    /// Alters configs incrementally. A value of `None` resets a config to its default.
     ///
     /// # Errors
-    /// The cluster refuses a name or a value: then nothing is changed.
+    /// Fails if the cluster rejects a key or value, in which case nothing changes.
     pub async fn change_settings(
         &self,
         resource: &Resource,

@@ -1,4 +1,4 @@
-//! TLS to a broker.
+//! The TLS client.
 
 use std::{io, sync::Arc};
 
@@ -8,12 +8,12 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Error, Result, Stream, config::Tls};
 
-/// Makes the connections of a client encrypted ones.
+/// Wraps client connections in TLS.
 #[derive(Clone)]
 pub struct Encryption(TlsConnector);
 
 impl Encryption {
-    /// Reads certificates and keys.
+    /// Parses the certificates and keys in `tls`.
     pub fn new(tls: &Tls) -> Result<Encryption> {
         let setting = |error: &dyn std::fmt::Display| Error::Setting(format!("TLS: {error}"));
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
@@ -28,7 +28,7 @@ impl Encryption {
             None => builder.with_no_client_auth(),
             Some(pem) => {
                 let wrong = |error: &dyn std::fmt::Display| {
-                    Error::Setting(format!("the client's own certificate, ssl.keystore: {error}"))
+                    Error::Setting(format!("invalid client certificate or key (ssl.keystore): {error}"))
                 };
                 let certificates = read_certificates(pem).map_err(|error| wrong(&error))?;
                 let key = read_private_key(pem).map_err(|error| wrong(&error))?;
@@ -39,14 +39,15 @@ impl Encryption {
         Ok(Encryption(TlsConnector::from(Arc::new(config))))
     }
 
-    /// Speaks TLS on a connection.
+    /// Performs the TLS handshake on `stream`.
     pub async fn encrypt(&self, stream: Box<dyn Stream>, endpoint: &Endpoint) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
         Ok(Box::new(self.0.connect(name, stream).await?))
     }
 }
 
-/// Which brokers are believed. None: those that browsers believe, for this machine has no authorities, as the brokers' image.
+/// Returns the server certificate verifier. Returns `None` if the system has no trust store, as in the broker
+/// image; the caller then uses the bundled Mozilla roots.
 fn servers(tls: &Tls) -> Result<Option<Servers>> {
     let wrong = |error: &dyn std::fmt::Display| Error::Setting(format!("ssl.truststore: {error}"));
     let servers = match &tls.authorities {

@@ -1,4 +1,4 @@
-//! Topics and their partitions.
+//! Lists topics and their partitions.
 
 mod changes;
 mod deleted;
@@ -14,38 +14,38 @@ pub use deleted::DeletedTopic;
 
 use crate::{Cluster, Error, Result, cluster::Topics};
 
-/// A topic.
+/// A topic's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id; none where the brokers are too old to have one.
+    /// The topic id, or `None` if the brokers are too old to have topic ids.
     pub id: Option<String>,
-    /// Whether the cluster keeps its own records there.
+    /// Whether this is an internal topic.
     pub internal: bool,
-    /// Its partitions by number.
+    /// The partitions, sorted by number.
     pub partitions: Vec<Partition>,
 }
 
-/// A partition, and which brokers hold it.
+/// A partition's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Partition {
-    /// Its number.
+    /// The partition number.
     pub partition: i32,
-    /// The broker that leads it, if any does.
+    /// The leader's broker id, if there is a leader.
     pub leader: Option<i32>,
-    /// Brokers that are to hold it, the preferred leader first.
+    /// The assigned replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Those of them whose replica is away: the broker is, or its disk.
+    /// The replicas whose broker or log directory is offline.
     pub offline: Vec<i32>,
 }
 
 impl Partition {
-    /// Whether a replica is missing from those in sync.
+    /// Returns true if a replica is missing from the ISR.
     #[must_use]
     pub fn is_under_replicated(&self) -> bool {
         self.isr.len() < self.replicas.len()
@@ -53,7 +53,7 @@ impl Partition {
 }
 
 impl Topic {
-    /// How many replicas its partitions have.
+    /// Returns the largest number of replicas of any partition.
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         self.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or_default()
@@ -84,17 +84,17 @@ impl Partition {
     }
 }
 
-/// A topic's id as Kafka's tools write it: base64 without the padding.
+/// Formats a topic id as Kafka's tools do: base64 without padding.
 pub(crate) fn id_text(id: uuid::Uuid) -> String {
     use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
     URL_SAFE_NO_PAD.encode(id.as_bytes())
 }
 
 impl Cluster {
-    /// All topics by name, internal ones included. One request, however many there are.
+    /// Returns all topics, including internal ones, sorted by name. Uses a single request.
     ///
     /// # Errors
-    /// No broker answers.
+    /// Fails if no broker responds.
     pub async fn topics(&self) -> Result<Vec<Topic>> {
         let response = self.metadata(&Topics::All).await?;
         let mut topics: Vec<_> = response.topics.into_iter().map(Topic::new).collect();
@@ -102,10 +102,10 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// These topics, in this order.
+    /// Returns the named topics, in the given order.
     ///
     /// # Errors
-    /// One of them does not exist, or may not be seen.
+    /// Fails if a topic does not exist, or the user may not describe it.
     pub async fn topics_named(&self, names: &[&str]) -> Result<Vec<Topic>> {
         self.persist(|| async {
             let mut response = self.metadata(&Topics::Named(names)).await?;
@@ -117,7 +117,7 @@ impl Cluster {
                 let missing = || Error::Missing(format!("topic {name}"));
                 let topic = response.topics.swap_remove(place.ok_or_else(missing)?);
                 match topic.error_code {
-                    // Partitions without a leader are no reason not to show a topic.
+                    // Return the topic even if some of its partitions have no leader.
                     code if code == ResponseError::LeaderNotAvailable.code()
                         && !topic.partitions.is_empty() => {}
                     code if code == ResponseError::UnknownTopicOrPartition.code() => return Err(missing()),
@@ -130,15 +130,15 @@ impl Cluster {
         .await
     }
 
-    /// Whether rights keep topics from this user, so that an empty list need not mean an empty cluster.
+    /// Returns true if ACLs hide topics from this user, so that an empty list may not mean an empty cluster.
     pub async fn hides_topics(&self) -> bool {
-        // Brokers say that a topic is unknown only to users that might see it.
+        // Brokers report a topic as unknown only to users who would be allowed to describe it.
         let answer = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
         let refused = ResponseError::TopicAuthorizationFailed.code();
         answer.is_ok_and(|answer| answer.topics.iter().any(|topic| topic.error_code == refused))
     }
 
-    /// Those of these topics that exist.
+    /// Returns those of the named topics that exist.
     pub(crate) async fn topics_that_exist(&self, names: &[&str]) -> Result<Vec<Topic>> {
         if names.is_empty() {
             return Ok(Vec::new());
@@ -148,10 +148,10 @@ impl Cluster {
         Ok(response.topics.into_iter().map(Topic::new).collect())
     }
 
-    /// One topic.
+    /// Returns one topic.
     ///
     /// # Errors
-    /// It does not exist, or may not be seen.
+    /// Fails if the topic does not exist, or the user may not describe it.
     pub async fn topic(&self, name: &str) -> Result<Topic> {
         let missing = || Error::Missing(format!("topic {name}"));
         self.topics_named(&[name]).await?.pop().ok_or_else(missing)

@@ -1,5 +1,4 @@
-//! Who costs what: bytes of records by application and topic, and whether they crossed zones. Milena counts them; Apache Kafka
-//! does not.
+//! Record bytes by application and topic, split by whether they crossed zones. Only Milena reports them.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -8,61 +7,61 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Resource, Result};
 
-/// The setting of a broker that lists them.
+/// The read-only broker config that lists the traffic counters.
 const TRAFFIC_SETTING: &str = "milena.traffic";
 
-/// Bytes that went one way.
+/// Byte counts for one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ZoneBytes {
-    /// Between a client and a broker in one zone.
+    /// Bytes between a client and a broker in the same zone.
     pub within_zone: i64,
-    /// Between zones.
+    /// Bytes between different zones.
     pub across_zones: i64,
-    /// Where the zone of one of the two is not known.
+    /// Bytes for which the client's or the broker's zone is unknown.
     pub unknown: i64,
 }
 
-/// What an application has written to a topic and read from it.
+/// The bytes that an application has produced to and consumed from a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct TrafficRow {
-    /// Its login, else its client id; none in a sum over all.
+    /// The authenticated user, or else the client id. `None` in a sum over all applications.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub application: Option<String>,
-    /// None in a sum over all.
+    /// The topic name. `None` in a sum over all topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// From producers.
+    /// Bytes received from producers.
     #[serde(rename = "in")]
     pub taken: ZoneBytes,
-    /// To consumers.
+    /// Bytes sent to consumers.
     #[serde(rename = "out")]
     pub given: ZoneBytes,
 }
 
-/// What rows are told apart by.
+/// The dimensions to group rows by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrafficBy {
     /// Application and topic.
     Both,
-    /// The application alone.
+    /// Application only.
     Application,
-    /// The topic alone.
+    /// Topic only.
     Topic,
 }
 
-/// What each broker has counted since its start.
+/// Each broker's counters since it started.
 #[derive(Clone, Debug, Default)]
 pub struct TrafficCounts(BTreeMap<i32, Vec<TrafficRow>>);
 
 impl ZoneBytes {
-    /// All of them.
+    /// Returns the sum of all three counts.
     #[must_use]
     pub fn total(self) -> i64 {
         self.within_zone.saturating_add(self.across_zones).saturating_add(self.unknown)
     }
 
-    /// These and those together.
+    /// Adds two sets of counts.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         self.combine(other, i64::saturating_add)
@@ -78,7 +77,7 @@ impl ZoneBytes {
 }
 
 impl TrafficRow {
-    /// In and out together.
+    /// Returns the sum of bytes in and bytes out.
     #[must_use]
     pub fn both_ways(&self) -> ZoneBytes {
         self.taken.plus(self.given)
@@ -86,10 +85,10 @@ impl TrafficRow {
 }
 
 impl TrafficCounts {
-    /// What was added to earlier counts. A broker that was not asked then is left out.
+    /// Returns the increase since `earlier`. Brokers that are missing from `earlier` are omitted.
     #[must_use]
     pub fn since(mut self, earlier: &Self) -> Self {
-        // A count that has shrunk began anew.
+        // A counter that decreased was reset by a restart.
         let growth = |now: i64, before: i64| if now >= before { now.saturating_sub(before) } else { now };
         self.0.retain(|broker, rows| {
             let Some(before) = earlier.0.get(broker) else { return false };
@@ -106,7 +105,8 @@ impl TrafficCounts {
         self
     }
 
-    /// The wanted rows of all brokers added up; first what crossed zones most, and then what is largest.
+    /// Sums the matching rows over all brokers, sorted by cross-zone bytes and then by total bytes,
+    /// descending.
     pub fn rows(&self, by: TrafficBy, is_wanted: impl Fn(&TrafficRow) -> bool) -> Vec<TrafficRow> {
         add_up(self.0.values().flatten().filter(|row| is_wanted(row)), by)
     }
@@ -127,17 +127,17 @@ fn add_up<'a>(rows: impl Iterator<Item = &'a TrafficRow>, by: TrafficBy) -> Vec<
 }
 
 impl Cluster {
-    /// What the brokers that are up have counted; none where no broker counts.
+    /// Returns the counters of all live brokers, or `None` if no broker reports any.
     ///
     /// # Errors
-    /// A broker does not answer, or the user may not read brokers' settings.
+    /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn traffic(&self) -> Result<Option<TrafficCounts>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
         let ask = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_SETTING);
         let mut counts = BTreeMap::new();
         for (id, answer) in brokers.iter().zip(join_all(brokers.iter().map(ask)).await) {
             let lists: BTreeMap<String, Vec<TrafficRow>> = answer?;
-            // All topics that the user may not see have one name.
+            // Topics that the user may not describe share one placeholder name, so merge their rows.
             counts.extend(lists.into_values().map(|rows| (*id, add_up(rows.iter(), TrafficBy::Both))));
         }
         Ok((!counts.is_empty()).then_some(TrafficCounts(counts)))
@@ -155,11 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn what_has_grown_is_added_up_over_brokers() {
+    fn increases_are_summed_over_brokers() {
         let before = [(0, vec![row("a", "x", 10, 0), row("c", "x", 1, 1)]), (1, vec![row("a", "x", 0, 90)])];
         let now = [
             (0, vec![row("a", "x", 15, 0), row("b", "x", 70, 0), row("c", "x", 1, 1)]),
-            // It has restarted.
+            // This broker has restarted.
             (1, vec![row("a", "x", 0, 2)]),
             (2, vec![row("a", "x", 1000, 0)]),
         ];

@@ -1,4 +1,4 @@
-//! Transactions, and how long they are open.
+//! Lists open transactions.
 
 use std::collections::BTreeMap;
 
@@ -8,32 +8,32 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Result};
 
-/// The states of those that have an end before them: readers of committed records wait for it.
+/// The states of unfinished transactions, which block `read_committed` consumers.
 const OPEN_TRANSACTION_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
-/// A transaction that is open.
+/// An open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Transaction {
-    /// The id that its producer has.
+    /// The producer's `transactional.id`.
     pub transactional_id: String,
-    /// `Ongoing` and others.
+    /// The state, such as `Ongoing`.
     pub state: String,
-    /// The producer's number.
+    /// The producer id.
     pub producer_id: i64,
-    /// When it began, in milliseconds since 1970.
+    /// The start time, in milliseconds since the Unix epoch.
     pub start: Option<i64>,
-    /// After so many milliseconds the cluster aborts it.
+    /// The timeout after which the coordinator aborts the transaction, in milliseconds.
     pub timeout: i32,
-    /// Its partitions by topic.
+    /// The partitions in the transaction, by topic.
     pub partitions: BTreeMap<String, Vec<i32>>,
 }
 
 impl Cluster {
-    /// All transactions that are open, the oldest first.
+    /// Returns all open transactions, oldest first.
     ///
     /// # Errors
-    /// A broker does not answer: its transactions would be missing.
+    /// Fails if any broker does not respond, because its transactions would be missing.
     pub async fn open_transactions(&self) -> Result<Vec<Transaction>> {
         let mut shares = Vec::new();
         for (broker, response) in self.ask_all(&ListTransactionsRequest::default(), i16::MAX).await? {
@@ -57,7 +57,7 @@ impl Cluster {
     async fn transactions_at(&self, coordinator: i32, ids: Vec<TransactionalId>) -> Result<Vec<Transaction>> {
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
         let mut states = self.ask(coordinator, &request, i16::MAX).await?.transaction_states;
-        // One that has ended meanwhile is open no more.
+        // Skip transactions that ended after they were listed.
         states.retain(|state| {
             state.error_code == 0 && OPEN_TRANSACTION_STATES.contains(&state.transaction_state.as_str())
         });

@@ -1,4 +1,4 @@
-//! What people type on the command lines of `milena` and of the broker: arguments, times, places in a topic.
+//! Parses user input for `milena` and the broker: arguments, times, and positions in a topic.
 
 use std::ffi::OsString;
 
@@ -10,20 +10,20 @@ use jiff::{Span, Timestamp, Zoned, civil, tz::TimeZone};
 
 use crate::Start;
 
-/// What a place can be.
+/// The valid forms of a position, for error messages.
 const PLACE_FORMS: &str = "beginning, end, an offset, or a time: '10 minutes ago', 15m, '2026-03-01 14:30', 14:30, \
     yesterday, 1772375400000";
-/// Numbers from here on are milliseconds since 1970 (2001 and later), as records have them in JSON. No partition has so many
-/// records.
+/// The smallest number that is read as a timestamp in milliseconds (a date in 2001) instead of an offset. No
+/// partition has that many records.
 const SMALLEST_TIMESTAMP: i64 = 1_000_000_000_000;
 
-/// Reads the command line of a program, or ends it with what is wrong.
+/// Parses a program's arguments. On failure, prints the error without secrets and exits.
 pub fn parse_arguments<P: Parser>(words: impl IntoIterator<Item = OsString>) -> P {
     P::try_parse_from(words.into_iter().collect::<Vec<_>>())
         .unwrap_or_else(|error| without_secrets(error).exit())
 }
 
-/// An error without what was given where a name and a value are expected: it may be a value alone.
+/// Redacts an invalid `NAME=VALUE` argument from a clap error, because it may be a bare secret.
 pub fn without_secrets(mut error: clap::Error) -> clap::Error {
     let takes_pair = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(argument)) => argument.contains("=VALUE"),
@@ -35,10 +35,10 @@ pub fn without_secrets(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// A place in a topic: an offset, `beginning`, `10 minutes ago`.
+/// Parses a position in a topic, such as an offset, `beginning` or `10 minutes ago`.
 ///
 /// # Errors
-/// What would be one.
+/// Returns a message that lists the valid forms.
 pub fn place(text: &str) -> Result<Start, String> {
     match text.trim().to_lowercase().as_str() {
         "beginning" | "start" | "earliest" => return Ok(Start::Earliest),
@@ -49,18 +49,18 @@ pub fn place(text: &str) -> Result<Start, String> {
         Ok(time) if time >= SMALLEST_TIMESTAMP => Ok(Start::Time(time)),
         Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
         Ok(offset) => Ok(Start::Last(offset.saturating_neg())),
-        Err(_) => time(text).map(Start::Time).map_err(|_| format!("a place is {PLACE_FORMS}")),
+        Err(_) => time(text).map(Start::Time).map_err(|_| format!("expected {PLACE_FORMS}")),
     }
 }
 
-/// A time, in milliseconds since 1970. Where none is said, the time zone is this machine's.
+/// Parses a time to milliseconds since the Unix epoch. The default time zone is the local one.
 ///
 /// # Errors
-/// What would be one.
+/// Returns a message that lists the valid forms.
 pub fn time(text: &str) -> Result<i64, String> {
     at(text.trim(), &Zoned::now()).ok_or_else(|| {
-        "a time is '10 minutes ago', 15m, '2026-03-01 14:30', 2026-03-01T14:30:00Z, 14:30, today, \
-         'yesterday 14:30', @ and seconds since 1970, or milliseconds"
+        "expected a time such as '10 minutes ago', 15m, '2026-03-01 14:30', 2026-03-01T14:30:00Z, 14:30, today, \
+         'yesterday 14:30', @SECONDS, or milliseconds since the Unix epoch"
             .to_owned()
     })
 }
@@ -72,7 +72,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     if text == "now" {
         return Some(milliseconds(now.clone()));
     }
-    // As `date +@%s` writes it.
+    // The output of `date +@%s`.
     if let Some(seconds) = text.strip_prefix('@') {
         return Timestamp::from_second(seconds.parse().ok()?).ok().map(Timestamp::as_millisecond);
     }
@@ -92,7 +92,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
         };
         return date.to_datetime(time).to_zoned(zone.clone()).ok().map(milliseconds);
     }
-    // Logs and `date -u` say UTC.
+    // Logs and `date -u` spell out the zone.
     let text = match text.strip_suffix(" utc").or_else(|| text.strip_suffix(" gmt")) {
         Some(time) => format!("{time}z"),
         None => text,
@@ -103,7 +103,7 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
     if let Ok(time) = text.parse::<civil::DateTime>() {
         return time.to_zoned(zone.clone()).ok().map(milliseconds);
     }
-    // The last time that a clock showed it.
+    // A time of day means its most recent occurrence.
     if text.contains(':')
         && let Some(time) = clock_time(&text)
     {
@@ -115,13 +115,13 @@ fn at(text: &str, now: &Zoned) -> Option<i64> {
         };
         return Some(milliseconds(last));
     }
-    // `15m` is as long ago as `15m ago`: nothing is read out of the future.
+    // `15m` means `15m ago`, because there are no records to read in the future.
     let one = text.strip_prefix("an ").or_else(|| text.strip_prefix("a ")).map(|rest| format!("1 {rest}"));
     let span: Span = one.unwrap_or(text).parse().ok()?;
     now.checked_sub(span.abs()).ok().map(milliseconds)
 }
 
-/// `14:30`, or `9:05` without its zero.
+/// Parses `14:30`, or `9:05` without a leading zero.
 fn clock_time(text: &str) -> Option<civil::Time> {
     text.trim().parse().or_else(|_| format!("0{}", text.trim()).parse()).ok()
 }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_as_people_write_them() {
+    fn parses_time_formats() {
         let now: Zoned = "2026-03-02T12:00:00+01:00[+01:00]".parse().unwrap();
         for (text, expected) in [
             ("10 minutes ago", "2026-03-02T11:50:00+01:00"),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn places() {
+    fn parses_positions() {
         assert_eq!(place("beginning"), Ok(Start::Earliest));
         assert_eq!(place("End"), Ok(Start::Latest));
         assert_eq!(place("42"), Ok(Start::Offset(42)));
@@ -177,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text in ".*") {
+        fn arbitrary_input_does_not_panic(text in ".*") {
             let _ = place(&text);
         }
     }

@@ -1,9 +1,11 @@
-//! Times and sizes as people read and write them. In Kafka they are plain numbers: `7d` is 604800000, `1 GiB` is 1073741824.
+//! Parses and formats durations and sizes. Kafka uses plain numbers: `7d` is 604800000, and `1 GiB` is
+//! 1073741824.
 
-/// The names of a unit, that which is shown first, and its length.
+/// A unit's names, with the display name first, and its size.
 type Unit = (&'static [&'static str], i64);
 
-/// In bytes. `1G` is left out: Java means a power of 1024 by it, Kubernetes one of 1000.
+/// Size units, in bytes. `1G` is not accepted, because Java reads it as a power of 1024 and Kubernetes as a
+/// power of 1000.
 const SIZE_UNITS: &[Unit] = &[
     (&["TiB", "Ti"], 1 << 40),
     (&["GiB", "Gi"], 1 << 30),
@@ -18,7 +20,7 @@ const SIZE_UNITS: &[Unit] = &[
 
 const DAY_MS: i64 = 86_400_000;
 
-/// In milliseconds. Months and years have no length of their own.
+/// Time units, in milliseconds. Months and years are not accepted, because their length varies.
 const TIME_UNITS: &[Unit] = &[
     (&["w", "week", "weeks"], 7 * DAY_MS),
     (&["d", "day", "days"], DAY_MS),
@@ -28,10 +30,10 @@ const TIME_UNITS: &[Unit] = &[
     (&["ms", "millisecond", "milliseconds"], 1),
 ];
 
-/// What the number of a setting counts.
+/// The unit of a numeric config.
 enum SettingUnit {
     Bytes,
-    /// So many milliseconds each.
+    /// A time unit of this many milliseconds.
     Time(i64),
 }
 
@@ -46,25 +48,22 @@ fn unit_of(setting: &str) -> Option<SettingUnit> {
     })
 }
 
-/// The value of a setting as Kafka takes it, where a person may have written a unit.
+/// Converts a config value that may have a unit to the plain number that Kafka expects.
 ///
 /// # Errors
-/// The unit does not fit the setting.
+/// Fails if the unit is not valid for the config.
 pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
     let number = match unit_of(name).filter(|_| value.contains(char::is_alphabetic)) {
         None => return Ok(value.to_owned()),
         Some(SettingUnit::Bytes) => parse_size(value).ok_or_else(|| {
-            format!("{name} takes a size, such as 1048576, 512KiB, 1.5 GiB or 10 GB, not {value:?}")
+            format!("{name} must be a size such as 1048576, 512KiB, 1.5 GiB or 10 GB, not {value:?}")
         })?,
         Some(SettingUnit::Time(unit)) => {
             let time = parse_duration(value).ok_or_else(|| {
-                format!("{name} takes a number, or a time such as 90s, 30m, 12h or 7d, not {value:?}")
+                format!("{name} must be a number or a duration such as 90s, 30m, 12h or 7d, not {value:?}")
             })?;
             if time % unit != 0 {
-                return Err(format!(
-                    "{name} counts in steps of {}, which {value:?} does not fit",
-                    duration(unit)
-                ));
+                return Err(format!("{name} must be a multiple of {}, not {value:?}", duration(unit)));
             }
             time / unit
         }
@@ -72,21 +71,21 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
     Ok(number.to_string())
 }
 
-/// The bytes of `512KiB`, `1.5 GiB` or `10 GB`.
+/// Parses a size such as `512KiB`, `1.5 GiB` or `10 GB` to bytes.
 #[must_use]
 pub fn parse_size(text: &str) -> Option<i64> {
     sum_of_parts(text, SIZE_UNITS)
 }
 
-/// The milliseconds of `90s`, `1.5 days` or `1h 30m`.
+/// Parses a duration such as `90s`, `1.5 days` or `1h 30m` to milliseconds.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<i64> {
-    // `6M` may mean months: taken for minutes, it would have records deleted.
+    // Reject `6M`, which may mean months. Reading it as minutes could make retention delete records.
     let may_be_months = text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit == "M");
     sum_of_parts(text, TIME_UNITS).filter(|_| !may_be_months)
 }
 
-/// Adds up numbers that each have one of these units behind them.
+/// Sums a sequence of numbers that are each followed by one of `units`.
 fn sum_of_parts(text: &str, units: &[Unit]) -> Option<i64> {
     let (mut rest, mut sum) = (text.trim(), 0_i64);
     loop {
@@ -108,7 +107,7 @@ fn sum_of_parts(text: &str, units: &[Unit]) -> Option<i64> {
     }
 }
 
-/// `1.5 GiB`
+/// Formats a size, such as `1.5 GiB`.
 #[must_use]
 pub fn bytes(bytes: i64) -> String {
     const BINARY_UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
@@ -129,7 +128,7 @@ pub fn bytes(bytes: i64) -> String {
     }
 }
 
-/// Days, hours, minutes, seconds and milliseconds of a time, from the first that it has.
+/// Splits a duration into days, hours, minutes, seconds and milliseconds, starting at the first nonzero part.
 fn time_parts(milliseconds: i64) -> impl Iterator<Item = Option<String>> {
     let parts = TIME_UNITS.iter().skip(1).scan(milliseconds, |left, (names, length)| {
         let number = *left / length;
@@ -139,17 +138,17 @@ fn time_parts(milliseconds: i64) -> impl Iterator<Item = Option<String>> {
     parts.skip_while(Option::is_none)
 }
 
-/// A time in its two largest units, and no finer than seconds: `2d 3h`, `12m`, `0s`.
+/// Formats a duration with its two largest units, down to seconds: `2d 3h`, `12m`, `0s`.
 #[must_use]
 pub fn duration(milliseconds: i64) -> String {
     let parts: Vec<String> = time_parts(milliseconds / 1_000 * 1_000).take(2).flatten().collect();
     if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
 }
 
-/// What the number of a setting means, where that is easier to read: `7d`, `1 GiB`.
+/// Returns a readable form of a numeric config value, such as `7d` or `1 GiB`, if there is one.
 #[must_use]
 pub fn meaning(name: &str, value: &str) -> Option<String> {
-    // The largest number stands for "never".
+    // `i64::MAX` means "never".
     let number: i64 = value.parse().ok().filter(|number| (1..i64::MAX).contains(number))?;
     match unit_of(name)? {
         SettingUnit::Bytes if number < 1024 => None,
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn times_and_sizes_are_written_as_people_say_them() {
+    fn config_values_accept_and_show_units() {
         for (said, value, meaning) in [
             ("retention.ms=7d", "604800000", Some("7d")),
             ("retention.ms=1 week", "604800000", Some("7d")),
@@ -239,7 +238,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text in "[0-9.a-z ]*", number: i64) {
+        fn arbitrary_input_does_not_panic(text in "[0-9.a-z ]*", number: i64) {
             let _ = setting(&format!("retention.ms={text}"));
             let _ = setting(&format!("segment.bytes={text}"));
             let _ = (meaning("a.ms", &number.to_string()), meaning("a.hours", &number.to_string()), meaning("a.bytes", &number.to_string()));

@@ -1,4 +1,4 @@
-//! Users that log in with a password (SCRAM).
+//! Manages SCRAM users.
 
 use std::num::NonZeroU32;
 
@@ -14,36 +14,36 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Result, sasl};
 
-/// What Kafka's own tool takes unless it is told.
+/// The iteration count for new credentials, the same as the default of Kafka's own tool.
 const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
 
-/// A user with passwords.
+/// A user with SCRAM credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct User {
-    /// Its name.
+    /// The username.
     pub name: String,
-    /// What it may log in with.
+    /// The user's credentials, one per mechanism.
     pub credentials: Vec<Credential>,
 }
 
-/// A password in one mechanism. The cluster keeps no more of it than what checks it.
+/// A SCRAM credential. The cluster stores only what it needs to verify the password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Credential {
-    /// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+    /// The mechanism: `SCRAM-SHA-256` or `SCRAM-SHA-512`.
     pub mechanism: String,
-    /// How often it is hashed.
+    /// The iteration count.
     pub iterations: i32,
 }
 
 const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
 
 impl Cluster {
-    /// Users with passwords.
+    /// Returns all SCRAM users, sorted by name.
     ///
     /// # Errors
-    /// They may not be seen.
+    /// Fails if the user may not describe credentials.
     pub async fn users(&self) -> Result<Vec<User>> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let response = self
@@ -68,12 +68,12 @@ impl Cluster {
         Ok(users)
     }
 
-    /// Gives a user a password, for both mechanisms. The password itself does not leave this process.
+    /// Sets a user's password for both mechanisms. Only the salted password is sent to the cluster.
     ///
     /// # Errors
-    /// The cluster refuses it, or no random number is to be had.
+    /// Fails if the cluster rejects the request, or the random number generator fails.
     pub async fn set_password(&self, name: &str, password: &str) -> Result<()> {
-        // Kafka takes one change of a user in a request.
+        // Kafka accepts only one change per user in a request.
         for (code, mechanism) in SCRAM_MECHANISMS {
             let (salt, salted) = sasl::salted(password, mechanism.ends_with("512"), SCRAM_ITERATIONS)
                 .map_err(|reason| Error::Malformed { what: "the password".to_owned(), reason })?;
@@ -89,10 +89,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes a user's passwords away.
+    /// Deletes all of a user's SCRAM credentials.
     ///
     /// # Errors
-    /// There is no such user, or the cluster refuses it.
+    /// Fails if the user does not exist, or the cluster rejects the request.
     pub async fn delete_user(&self, name: &str) -> Result<()> {
         let users = self.users().await?;
         let missing = || Error::Missing(format!("user {name}"));

@@ -1,4 +1,4 @@
-//! Writing records to a topic, in batches to all leaders side by side.
+//! Produces records to a topic, in batches that go to all leaders concurrently.
 
 mod partitioner;
 
@@ -19,64 +19,65 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Header, Kafka, Result};
 
-/// The newest version that names topics; later ones have ids.
+/// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
-/// A batch takes no more records once it has so many bytes: `max.message.bytes` is a megabyte.
+/// Size at which a batch is full, in bytes. It stays below the default `max.message.bytes` of about 1 MiB.
 const FULL_BATCH_BYTES: usize = 512 << 10;
-/// So many bytes are sent at once.
+/// Number of buffered bytes that triggers a send.
 const FULL_REQUEST_BYTES: usize = 8 << 20;
-/// How long a leader may wait for its followers: less than the client waits for its answer.
+/// Broker-side timeout for replication, in milliseconds. It is shorter than the default response timeout.
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 
-/// A record to be written.
+/// A record to produce.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord {
-    /// Its partition; by its key if none, as Kafka's Java clients choose.
+    /// The partition, or `None` to choose it by key as the Java client does.
     pub partition: Option<i32>,
-    /// Its time in milliseconds since 1970; now if none.
+    /// The timestamp in milliseconds since the Unix epoch, or `None` for the current time.
     pub timestamp: Option<i64>,
-    /// Its key.
+    /// The key.
     pub key: Option<Bytes>,
-    /// Its value; none deletes the key from a compacted topic.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers.
+    /// The headers.
     pub headers: Vec<Header>,
 }
 
-/// How records are written.
+/// Options for a [`Writer`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Whether the leader alone has to have a record (`acks=1`), not all in-sync replicas.
+    /// Whether to use `acks=1` instead of `acks=all`.
     pub leader_only: bool,
-    /// The codec of batches.
+    /// The compression codec.
     pub codec: Codec,
 }
 
-/// Records that lie in a row now.
+/// A range of records that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Written {
-    /// Their partition.
+    /// The partition number.
     pub partition: i32,
-    /// The offset of the first.
+    /// The offset of the first record.
     pub offset: i64,
-    /// How many.
+    /// The number of records.
     pub records: i32,
 }
 
-/// Writes to one topic. What was added is written by [`Writer::flush`], or before when it is much.
+/// A producer for one topic. It sends records on [`Writer::flush`], or earlier if its buffer fills.
 pub struct Writer {
     cluster: Cluster,
     topic: String,
     options: Options,
-    /// Where each partition's leader is.
+    /// The leader of each partition.
     leaders: BTreeMap<i32, Option<i32>>,
-    /// Makes it safe to send a batch again whose answer was lost.
+    /// The producer id and epoch, which make it safe to resend a batch after a lost response.
     producer: Option<(i64, i16)>,
     sequences: BTreeMap<i32, i32>,
     batches: BTreeMap<i32, BatchBuilder>,
     bytes: usize,
-    /// Where records without a key go, until the next request.
+    /// The round-robin counter that selects the partition for records without a key. It advances with each
+    /// send.
     turn: usize,
     written: Vec<Written>,
 }
@@ -90,10 +91,10 @@ struct Batch {
 }
 
 impl Writer {
-    /// Prepares to write.
+    /// Creates a writer, and requests a producer id unless `leader_only` is set.
     ///
     /// # Errors
-    /// The topic does not exist or may not be written to.
+    /// Fails if the topic does not exist, or the user may not access it.
     pub async fn new(cluster: &Cluster, topic: &str, options: Options) -> Result<Writer> {
         let mut writer = Writer {
             cluster: cluster.clone(),
@@ -116,7 +117,8 @@ impl Writer {
                 let response = cluster.ask_any(&request, i16::MAX).await?;
                 Error::check(response.error_code, None, || format!("topic {topic}")).map(|()| response)
             });
-            // Without the right to it records are written all the same, but never twice for safety's sake.
+            // Without permission to get a producer id, records are still written, but not resent after a lost
+            // response.
             if let Ok(response) = response.await {
                 writer.producer = Some((response.producer_id.0, response.producer_epoch));
             }
@@ -124,10 +126,10 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Adds a record, and sends what has been added if it is much.
+    /// Buffers a record, and first sends the buffer if it is full.
     ///
     /// # Errors
-    /// There is no such partition, or earlier records are refused.
+    /// Fails if the partition does not exist, or earlier records are rejected.
     pub async fn add(&mut self, record: &NewRecord) -> Result<()> {
         let partition = self.partition(record)?;
         let headers = record.headers.iter().map(|header| milena_records::Header {
@@ -157,10 +159,11 @@ impl Writer {
         Ok(())
     }
 
-    /// Sends what has been added. The answer tells where all records lie since the last call.
+    /// Sends the buffered records. Returns the offsets of all records written since the last flush.
     ///
     /// # Errors
-    /// Records are refused, or it is not known what became of them. Other partitions may have taken theirs.
+    /// Fails if records are rejected or their outcome is unknown. Other partitions may have accepted their
+    /// records.
     pub async fn flush(&mut self) -> Result<Vec<Written>> {
         self.send().await?;
         Ok(std::mem::take(&mut self.written))
@@ -196,7 +199,8 @@ impl Writer {
                         *sequence = increment_sequence(*sequence, records);
                         self.written.push(Written { partition, offset, records });
                     }
-                    // A lost answer may mean that the records are there: sequences keep them from being written twice.
+                    // After a lost response the batch may already be written. Sequence numbers prevent
+                    // duplicates.
                     Err(error) if error.is_retriable() || (error.may_pass() && self.producer.is_some()) => {
                         left.push(batch);
                         failed = Some(error);
@@ -215,7 +219,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Sends batches to a leader: the first offset of each, or why it is not written.
+    /// Sends batches to one leader, and returns the base offset or the error of each.
     async fn produce(&self, leader: Option<i32>, batches: Vec<Batch>) -> Vec<(Batch, Result<i64>)> {
         let data = batches.iter().map(|batch| {
             PartitionProduceData::default()
@@ -241,7 +245,7 @@ impl Writer {
         let outcome = |batch: Batch| {
             let what = format!("partition {} of topic {}", batch.partition, self.topic);
             let outcome = match answers.get(&batch.partition) {
-                None => Err(Error::Missing(format!("answer on {what}"))),
+                None => Err(Error::Missing(format!("response for {what}"))),
                 Some(answer) => match Kafka::new(answer.error_code, answer.error_message.as_deref()) {
                     Some(error) if !error.is(ResponseError::DuplicateSequenceNumber) => {
                         Err(Error::Refused { what, error })

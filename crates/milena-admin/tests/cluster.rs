@@ -1,4 +1,4 @@
-//! The operations against a real broker.
+//! Tests the client against real brokers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use milena_admin::{Cluster, Config, NewRecord, NewTopic, Options, Query, Reader, Record, Start, Writer};
@@ -25,7 +25,7 @@ fn values(records: &[Record]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn records_are_written_and_read_from_every_place() {
+async fn records_are_written_and_read_from_every_start_position() {
     let broker = Broker::start(3, &[]);
     let cluster = connect(&broker).await;
     assert_eq!(cluster.brokers().await.unwrap().len(), 3);
@@ -52,7 +52,7 @@ async fn records_are_written_and_read_from_every_place() {
     let of_one = cluster.read(&of_one).await.unwrap();
     assert!(of_one.iter().all(|record| record.partition == 1 && record.offset >= 2), "{of_one:?}");
 
-    // A partition stays in its order, whatever times its records have.
+    // A partition keeps its offset order, even if its timestamps go backward.
     create(&cluster, "late", 1).await;
     let mut late = Writer::new(&cluster, "late", Options::default()).await.unwrap();
     for (value, time) in [("a", 5_000), ("b", 9_000), ("c", 1_000)] {
@@ -64,7 +64,7 @@ async fn records_are_written_and_read_from_every_place() {
         outcome.unwrap();
     }
 
-    // What comes while it is waited for.
+    // A following reader receives new records.
     let follow = Query { follow: true, ..Query::new("sample", Start::Latest, 0) };
     let mut reader = Reader::new(&cluster, follow).await.unwrap();
     writer.add(&record("new", "new", 1)).await.unwrap();

@@ -1,10 +1,10 @@
-//! What helps against an error.
+//! Hints that are printed below an error and tell the user what to do next.
 
 use milena_admin::{Error, Kafka};
 
 use crate::output::escape::shell_word;
 
-/// What to do about an error, where something can be said.
+/// Returns a hint for `error`, if there is a useful one.
 pub fn on(error: &Error) -> Option<String> {
     let text = match error {
         Error::Unreachable { address, reason } | Error::Lost { address, reason }
@@ -12,48 +12,51 @@ pub fn on(error: &Error) -> Option<String> {
         {
             match reason.contains("UnknownIssuer") {
                 true => {
-                    "-X schema.registry.ssl.truststore.location=FILE names its authority's certificate, in PEM."
+                    "Pass the registry's CA certificate in PEM format: -X schema.registry.ssl.truststore.location=FILE."
                 }
                 false => {
-                    "-X schema.registry.url=http://HOST:PORT, or https://…, says where it is as seen from here."
+                    "Pass a registry URL that is reachable from here: -X schema.registry.url=http://HOST:PORT (or https://…)."
                 }
             }
         }
         Error::Registry { status: 401, .. } => {
-            "Its login is a setting: -X basic.auth.user.info=NAME:PASSWORD or -X bearer.auth.token=…; -X basic.auth.credentials.source=SASL_INHERIT sends that of the brokers."
+            "Pass the registry's credentials with -X basic.auth.user.info=NAME:PASSWORD or -X bearer.auth.token=…. To reuse your broker credentials, pass -X basic.auth.credentials.source=SASL_INHERIT."
         }
         Error::Missing(what) if what == "schema registry" => {
-            "-X schema.registry.url=http://HOST:8081 names one. A KafkaCluster has its own with `schemaRegistry: {}`, a broker on a laptop where port 8081 or that of --schemas-listen is free."
+            "Pass -X schema.registry.url=http://HOST:8081. To enable the built-in registry, set `schemaRegistry: {}` in the KafkaCluster. A standalone broker serves it if port 8081 (or the port in --schemas-listen) is free."
         }
         Error::Unreachable { address, reason } => unreachable(address, reason),
-        Error::Lost { reason, .. } if reason.contains("closes the connection") => CLOSED_PORT_ADVICE,
+        Error::Lost { reason, .. } if reason.contains("peer closed the connection") => CLOSED_PORT_ADVICE,
         Error::Login { reason, .. } if reason.contains("UNSUPPORTED_SASL_MECHANISM") => {
-            "-X sasl.mechanism=… chooses one that it has."
+            "Select a mechanism that the broker supports with -X sasl.mechanism=…."
         }
         Error::Login { reason, .. } if reason.contains("invalid_token") => {
-            "The token has expired, or is for another audience or issuer."
+            "The token has expired, or has the wrong audience or issuer."
         }
         Error::Login { reason, .. } if reason.contains("SASL_AUTHENTICATION_FAILED") => {
-            "The name or the password is wrong, or the user has none for this sasl.mechanism."
+            "The username or password is wrong, or the user has no password for this sasl.mechanism."
         }
         Error::Login { .. } => {
-            "Credentials are settings: -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=… -X sasl.password=…, or --command-config FILE."
+            "Pass credentials with -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=… -X sasl.password=…, or --command-config FILE."
         }
         Error::Missing(what) => {
             let (kind, name) = what.split_once(' ')?;
             return match (kind, name.rsplit_once(" in topic ")) {
-                ("partition", Some((_, topic))) => {
-                    Some(format!("`milena topics describe {}` lists them.", shell_word(topic)))
-                }
+                ("partition", Some((_, topic))) => Some(format!(
+                    "Run `milena topics describe {}` to list its partitions.",
+                    shell_word(topic)
+                )),
                 ("topic" | "group" | "user", _) => {
-                    Some(format!("`milena {kind}s` lists those that you may see."))
+                    Some(format!("Run `milena {kind}s` to list the {kind}s that you can access."))
                 }
-                ("subject", _) => Some("`milena schemas` lists those that you may see.".to_owned()),
+                ("subject", _) => {
+                    Some("Run `milena schemas` to list the subjects that you can access.".to_owned())
+                }
                 ("version", _) => Some(format!(
-                    "`milena schemas describe {}` lists them.",
+                    "Run `milena schemas describe {}` to list its versions.",
                     shell_word(name.split_once(" of subject ")?.1)
                 )),
-                ("broker", _) => Some("`milena brokers` lists them.".to_owned()),
+                ("broker", _) => Some("Run `milena brokers` to list the brokers.".to_owned()),
                 _ => None,
             };
         }
@@ -63,88 +66,89 @@ pub fn on(error: &Error) -> Option<String> {
     Some(text.to_owned())
 }
 
-const CLOSED_PORT_ADVICE: &str =
-    "Does the port expect TLS or a login? -X security.protocol=SASL_SSL, SASL_PLAINTEXT or SSL says so.";
+const CLOSED_PORT_ADVICE: &str = "The port may require TLS or authentication. Set -X security.protocol to SASL_SSL, SASL_PLAINTEXT or SSL.";
 
 fn unreachable(address: &str, reason: &str) -> &'static str {
-    /// What the system or TLS says, and what helps.
+    /// Fragments of operating system and TLS errors, each with its hint.
     const BY_REASON: &[(&str, &str)] = &[
-        ("no pod", "`kubectl get kafkaclusters,pods` tells how the cluster fares."),
+        ("no pod", "Check the state of the cluster with `kubectl get kafkaclusters,pods`."),
         (
             "UnknownIssuer",
-            "-X ssl.truststore.location=FILE names the certificate, in PEM, of the authority that the brokers' are from, or a broker's own.",
+            "Pass the brokers' CA certificate, or the broker's own certificate, in PEM format: -X ssl.truststore.location=FILE.",
         ),
         (
             "not valid for name",
-            "Use a name that the certificate has; -X ssl.endpoint.identification.algorithm= takes any.",
+            "Use a hostname that the certificate lists, or disable hostname verification with -X ssl.endpoint.identification.algorithm= (empty).",
         ),
         (
             "CertificateRequired",
-            "The broker wants a certificate of yours: -X ssl.certificate.location=FILE -X ssl.key.location=FILE.",
+            "The broker requires a client certificate: -X ssl.certificate.location=FILE -X ssl.key.location=FILE.",
         ),
         ("InvalidContentType", PLAIN_PORT_ADVICE),
         ("TLS: tls handshake eof", PLAIN_PORT_ADVICE),
-        ("closes the connection", CLOSED_PORT_ADVICE),
+        ("peer closed the connection", CLOSED_PORT_ADVICE),
     ];
     const PLAIN_PORT_ADVICE: &str =
-        "The port seems to be one in plain text: leave out security.protocol, or name the port that has TLS.";
+        "The port appears to use plaintext. Remove security.protocol, or connect to the TLS port.";
     match BY_REASON.iter().find(|(part, _)| reason.contains(part)) {
         Some((_, text)) => text,
         None if is_forwarded_port(address) => {
-            "Nobody listens there. Through a port-forward each broker needs one: broker N is expected on localhost at 9092 + N."
+            "Nothing is listening on that port. Each broker needs its own port-forward: broker N is expected on localhost, port 9092 + N."
         }
-        None => "Is that the address of a broker, as seen from here?",
+        None => "Check that this is a broker address and that it is reachable from here.",
     }
 }
 
-/// Whether brokers send clients there that come through a port-forward.
+/// Returns true if brokers advertise this address to clients that connect through a port-forward.
 fn is_forwarded_port(address: &str) -> bool {
     let port = address.strip_prefix("localhost:").and_then(|port| port.parse::<u16>().ok());
     port.is_some_and(|port| (9093..10_092).contains(&port))
 }
 
-/// What helps where the cluster refuses something: `what` is `topic orders`, or `partition 3 of topic orders`.
+/// Returns a hint for a Kafka error. `what` names the resource, such as `topic orders` or `partition 3 of
+/// topic orders`.
 fn refused(what: &str, error: &Kafka) -> Option<String> {
     let whole = what
         .strip_prefix("partition ")
         .and_then(|rest| rest.split_once(" of "))
         .map_or(what, |(_, topic)| topic);
     let (kind, name) = whole.split_once(' ').unwrap_or((whole, ""));
-    // As settings and rights name it. Of all brokers together a cluster lists only what was set.
+    // The resource as `milena configs` and `milena acls` spell it. For all brokers, a cluster lists only the
+    // configs that were set, so point to a single broker.
     let place = if kind == "all" { "broker/ID".to_owned() } else { shell_word(&format!("{kind}/{name}")) };
     let name = shell_word(name);
     let text = match error.name().as_str() {
-        "UNKNOWN_TOPIC_OR_PARTITION" => "`milena topics` lists the topics that you may see.".to_owned(),
+        "UNKNOWN_TOPIC_OR_PARTITION" => "Run `milena topics` to list the topics that you can access.".to_owned(),
         "LEADER_NOT_AVAILABLE" => {
-            "`milena health` tells which partitions have no leader, and why.".to_owned()
+            "Run `milena health` to see which partitions have no leader, and why.".to_owned()
         }
         "NOT_ENOUGH_REPLICAS" | "NOT_ENOUGH_REPLICAS_AFTER_APPEND" => {
-            "`milena health` tells which replicas are missing, and why.".to_owned()
+            "Run `milena health` to see which replicas are out of sync, and why.".to_owned()
         }
         "MESSAGE_TOO_LARGE" => {
             format!(
-                "Larger records need a larger max.message.bytes: `milena topics alter {name} --set max.message.bytes=…`."
+                "To accept larger records, raise max.message.bytes: `milena topics alter {name} --set max.message.bytes=…`."
             )
         }
         "TOPIC_AUTHORIZATION_FAILED" | "GROUP_AUTHORIZATION_FAILED" => format!(
-            "An administrator can grant it: `milena rights allow User:YOU RIGHT {place}`, where RIGHT is what you were about to do: read, write, create, alter, delete, …"
+            "An administrator can grant access with `milena acls allow User:YOU OPERATION {place}`, where OPERATION is read, write, create, alter, delete, …"
         ),
         "INVALID_RECORD" if error.message.as_ref().is_some_and(|it| it.to_lowercase().contains("schema")) => {
-            format!("`milena schemas '{}-*'` lists its subjects; without --raw, JSON is written by their schemas.", name.trim_matches('\''))
+            format!("Run `milena schemas '{}-*'` to list the topic's subjects. Without --raw, JSON input is encoded with their schemas.", name.trim_matches('\''))
         }
-        "CLUSTER_AUTHORIZATION_FAILED" => "This takes a right on the cluster itself, which an administrator grants with `milena rights allow`.".to_owned(),
-        "INVALID_CONFIG" if what.starts_with("log levels") => "`milena log-levels` lists the modules.".to_owned(),
-        "TOPIC_ALREADY_EXISTS" => "`milena topics alter` changes a topic that exists.".to_owned(),
-        "INVALID_REPLICATION_FACTOR" => "`milena brokers` lists the brokers that there are.".to_owned(),
+        "CLUSTER_AUTHORIZATION_FAILED" => "This requires an ACL on the cluster resource. An administrator can add it with `milena acls allow`.".to_owned(),
+        "INVALID_CONFIG" if what.starts_with("log levels") => "Run `milena log-levels` to list the modules.".to_owned(),
+        "TOPIC_ALREADY_EXISTS" => "Use `milena topics alter` to change an existing topic.".to_owned(),
+        "INVALID_REPLICATION_FACTOR" => "Run `milena brokers` to list the available brokers.".to_owned(),
         "INVALID_CONFIG" if matches!(kind, "topic" | "broker" | "group" | "all") => {
-            format!("`milena settings {place}` lists the settings that there are, with their defaults.")
+            format!("Run `milena configs {place}` to list the valid config keys and their defaults.")
         }
         "SECURITY_DISABLED" => {
-            "Every client that reaches the cluster may do everything. Rights count once the cluster checks them."
+            "Every client that can reach the cluster has full access. ACLs apply only after you enable authorization."
                 .to_owned()
         }
         "NON_EMPTY_GROUP" | "UNKNOWN_MEMBER_ID" if kind == "group" => {
-            format!("`milena groups describe {name} -o wide` lists its members.")
+            format!("Run `milena groups describe {name} -o wide` to list its members.")
         }
         _ => return None,
     };
@@ -156,15 +160,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_fits_its_error() {
+    fn hints_match_their_errors() {
         let refused = |what: &str, code| {
             let error = Kafka::new(code, None).unwrap();
             on(&Error::Refused { what: what.to_owned(), error }).unwrap_or_default()
         };
         for (what, code, says) in [
-            ("topic orders", 40, "milena settings topic/orders"),
-            ("broker 0", 40, "milena settings broker/0"),
-            ("all brokers", 40, "milena settings broker/ID"),
+            ("topic orders", 40, "milena configs topic/orders"),
+            ("broker 0", 40, "milena configs broker/0"),
+            ("all brokers", 40, "milena configs broker/ID"),
             ("log levels of broker 0", 40, "milena log-levels"),
             ("quotas", 31, "on the cluster"),
             ("group end of $(day)'s", 68, r"describe 'end of $(day)'\''s'"),
@@ -179,10 +183,10 @@ mod tests {
         }
         let (address, reason) =
             ("kafka:9092".to_owned(), "TLS: received corrupt message of type InvalidContentType".to_owned());
-        assert!(on(&Error::Unreachable { address, reason }).unwrap().contains("plain text"));
+        assert!(on(&Error::Unreachable { address, reason }).unwrap().contains("plaintext"));
         assert_eq!(
             on(&Error::Missing("partition 7 in topic a".to_owned())).unwrap(),
-            "`milena topics describe a` lists them."
+            "Run `milena topics describe a` to list its partitions."
         );
     }
 }

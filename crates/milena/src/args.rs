@@ -1,4 +1,4 @@
-//! What stands on the command line.
+//! The top-level commands, the global options, and options that several commands share.
 
 mod words;
 
@@ -16,25 +16,25 @@ pub use words::in_order;
 
 const EXAMPLES: &str = "\
 Examples:
-  milena topics                                    what topics there are, and how they fare
+  milena topics                                    list topics and their state
   milena topics create orders --partitions 6
   echo 'hello' | milena produce orders
   milena consume orders --from '10 minutes ago' -f
   milena groups describe billing --watch
-  milena health                                    which partitions are not well, and why
+  milena health                                    list unhealthy partitions and the causes
 
-Without --bootstrap-server it asks the broker on localhost:9092, and where there is none, the KafkaCluster
-of kubectl's current context. `milena COMMAND --help` has examples of each command. kubectl's order of words
-does as well: `milena get topics`, `milena delete topic orders`.";
+Without --bootstrap-server, milena connects to localhost:9092. If no broker is there, it uses the
+KafkaCluster in kubectl's current context. Run `milena COMMAND --help` for more examples. kubectl's
+word order also works: `milena get topics`, `milena delete topic orders`.";
 
-/// A command line for Kafka clusters: Apache Kafka and Milena alike.
+/// A command-line client for Apache Kafka and Milena clusters.
 #[derive(Debug, Parser)]
 #[command(name = "milena", version, after_help = EXAMPLES, max_term_width = 100)]
 pub struct Args {
     #[command(flatten)]
     pub connect: Connect,
 
-    /// How answers are written: table, wide, json, yaml or name
+    /// Output format: table, wide, json, yaml or name
     #[arg(
         short,
         long,
@@ -44,35 +44,35 @@ pub struct Args {
         value_name = "FORMAT",
         hide_possible_values = true,
         hide_default_value = true,
-        help_heading = "Answers"
+        help_heading = "Output"
     )]
     pub output: Output,
 
-    /// By which column a table is sorted: numbers from the largest, text from A on; -COLUMN turns it round
-    #[arg(long, global = true, value_name = "COLUMN", allow_hyphen_values = true, help_heading = "Answers")]
+    /// Sort by this column: numbers descending, text ascending. Use -COLUMN to reverse the order
+    #[arg(long, global = true, value_name = "COLUMN", allow_hyphen_values = true, help_heading = "Output")]
     pub sort: Option<String>,
 
-    /// When to use colours: auto, always or never
-    #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN", hide_possible_values = true, hide_default_value = true, help_heading = "Answers")]
+    /// When to use colors: auto, always or never
+    #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN", hide_possible_values = true, hide_default_value = true, help_heading = "Output")]
     pub color: Color,
 
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// Which cluster is meant, and how it is reached.
+/// Options that select the cluster and configure the connection.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct Connect {
-    /// Brokers to begin at, separated by commas; else those in MILENA_BOOTSTRAP_SERVER
+    /// Comma-separated list of brokers to connect to [default: $MILENA_BOOTSTRAP_SERVER]
     #[arg(short, long, global = true, value_name = "HOST:PORT")]
     pub bootstrap_server: Option<String>,
 
-    /// The KafkaCluster of that name, where kubectl's current context leads
+    /// Name of the KafkaCluster to connect to, in kubectl's current context
     #[arg(long, global = true, value_name = "NAME")]
     pub cluster: Option<String>,
 
-    /// The namespace of the KafkaCluster
+    /// Namespace of the KafkaCluster
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
 
@@ -84,12 +84,12 @@ pub struct Connect {
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 
-    /// A file of client settings, as Kafka's tools take it: security.protocol, sasl.jaas.config, …; else that in
-    /// MILENA_COMMAND_CONFIG
+    /// Client properties file, as for Kafka's tools: security.protocol, sasl.jaas.config, … [default:
+    /// $MILENA_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
 
-    /// One client setting, for example -X security.protocol=SASL_SSL; goes before those in the file
+    /// Client property, such as -X security.protocol=SASL_SSL. Overrides --command-config
     #[arg(short = 'X', long = "property", global = true, value_name = "NAME=VALUE", value_parser = pair)]
     pub properties: Vec<(String, String)>,
 }
@@ -104,136 +104,136 @@ impl Connect {
     }
 }
 
-/// How answers are written.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// A table.
     Table,
-    /// The same with more columns.
+    /// A table with more columns.
     Wide,
-    /// For programs.
+    /// JSON, for scripts.
     Json,
-    /// The same as YAML.
+    /// YAML with the same fields as JSON.
     Yaml,
-    /// Names alone, one a line.
+    /// Names only, one per line.
     Name,
 }
 
-/// When colours are used.
+/// When to use colors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Color {
-    /// On a terminal.
+    /// Only on a terminal.
     Auto,
-    /// Everywhere.
+    /// Always.
     Always,
-    /// Nowhere.
+    /// Never.
     Never,
 }
 
-/// What is to be done.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List, describe, create, alter and delete topics
     #[command(visible_alias = "topic", after_help = topics::EXAMPLES)]
     Topics(topics::Args),
-    /// Show the records of a topic
+    /// Print the records of one or more topics
     #[command(after_help = consume::EXAMPLES)]
     Consume(consume::Args),
     /// Write records to a topic, from standard input or files
     #[command(after_help = produce::EXAMPLES)]
     Produce(produce::Args),
-    /// List, compare, check and register schemas in the cluster's registry, or in another one
+    /// List, compare, check and register schemas in the built-in or an external schema registry
     #[command(visible_alias = "schema", aliases = ["subjects", "subject"], after_help = schemas::EXAMPLES)]
     Schemas(schemas::Args),
-    /// List and describe groups of consumers, with their lag; reset and delete them
+    /// List, describe, reset and delete consumer groups, and show their lag
     #[command(visible_alias = "group", after_help = groups::EXAMPLES)]
     Groups(groups::Args),
     /// List brokers
     #[command(visible_alias = "broker")]
     Brokers,
-    /// Say whether all is well, and else which partitions and groups are not, and why
+    /// Check the cluster, and list unhealthy partitions and stalled groups with their causes
     Health(health::Args),
-    /// Show and change what running brokers log, by module
+    /// Show or change the log levels of running brokers or the operator, by module
     #[command(visible_alias = "log-level", after_help = log_levels::EXAMPLES)]
     LogLevels(log_levels::Args),
-    /// Show where brokers keep their logs, and how much room is left
+    /// Show the brokers' log directories and their free space
     #[command(visible_alias = "disks")]
     LogDirs(log_dirs::Args),
-    /// Show and change settings of topics, brokers and groups, with their defaults
+    /// Show or change the configs of topics, brokers and groups
     #[command(visible_alias = "config", alias = "settings", after_help = settings::EXAMPLES)]
     Configs(settings::Args),
-    /// List users that log in with a password, make and delete them
+    /// List, create and delete SCRAM users
     #[command(visible_alias = "user", after_help = users::EXAMPLES)]
     Users(users::Args),
-    /// List rights (ACLs), grant and remove them
+    /// List, add and remove ACLs
     #[command(visible_alias = "acl", aliases = ["rights", "right"], after_help = rights::EXAMPLES)]
     Acls(rights::Args),
-    /// List quotas of users and clients, set and remove them
+    /// List, set and remove quotas of users and clients
     #[command(visible_alias = "quota", after_help = quotas::EXAMPLES)]
     Quotas(quotas::Args),
-    /// List transactions that are open: readers of committed records wait for their end
+    /// List open transactions, which block read_committed consumers
     #[command(visible_alias = "transaction")]
     Transactions,
-    /// List the clients that are connected: address, login, since when
+    /// List connected clients with their address, user and connection time
     #[command(visible_aliases = ["client", "connections"])]
     Clients,
-    /// Show who costs what: bytes in and out by application and topic, and how many crossed zones
+    /// Show bytes in, bytes out and cross-zone bytes by application and topic
     #[command(after_help = traffic::EXAMPLES)]
     Traffic(traffic::Args),
-    /// Show how far behind mirrors of other clusters are; cut over, and go back
+    /// Show the lag of mirrors, and start a cutover or failback
     #[command(visible_alias = "mirrors", after_help = mirror::EXAMPLES)]
     Mirror(mirror::Args),
-    /// Print Milena's objects and a KafkaMirror for Strimzi's YAML, a server.properties or an mm2.properties
+    /// Convert Strimzi YAML, server.properties or mm2.properties to Milena resources and a KafkaMirror
     #[command(after_help = convert::EXAMPLES)]
     Convert(convert::Args),
-    /// List the moments in a cluster's bucket that it can be restored at; delete what a copy wrote
+    /// List the restore points in a cluster's bucket, or delete the objects of a cluster copy
     #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
     Backup(backup::Args),
-    /// Write completions for a shell
+    /// Print a shell completion script
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {
-        /// For which shell
+        /// Shell to print the script for
         shell: clap_complete::Shell,
-        /// For the shell's script: the words before the cursor, to get the names that may follow them
+        /// The words before the cursor. The completion script passes them to get topic and group names
         #[arg(last = true, hide = true)]
         typed: Vec<OsString>,
     },
 }
 
-/// `NAME=VALUE`
+/// Parses `NAME=VALUE`.
 pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
-        _ => Err("NAME=VALUE is expected".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
-/// `NAME=VALUE`, where the value may have a unit that fits the name.
+/// Parses a `NAME=VALUE` config, and converts a value with a unit (`7d`, `1GiB`) to a plain number.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = pair(text)?;
     let value = units::plain_value(&name, &value)?;
     Ok((name, value))
 }
 
-/// When a group counts as standing still.
+/// The threshold after which a group counts as stalled.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StillAfter {
-    /// A group stands still once a record has waited so long for it [default: 1m]
-    #[arg(long, alias = "still-after", value_name = "TIME", value_parser = |text: &str| units::parse_duration(text).ok_or("a time such as 30s or 10m is expected"))]
+    /// Report a group as stalled once its next record has waited this long [default: 1m]
+    #[arg(long, alias = "still-after", value_name = "DURATION", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
     stalled_after: Option<i64>,
 }
 
 impl StillAfter {
-    /// What looks at groups with that measure.
+    /// Returns a `GroupWatch` with this threshold.
     pub fn group_watch(self) -> GroupWatch {
         self.stalled_after.map(GroupWatch::new).unwrap_or_default()
     }
 }
 
-/// Leave to delete or move data without being asked.
+/// The flag that skips the confirmation prompt of a destructive command.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Leave {
-    /// Do it without being asked
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -272,14 +272,14 @@ mod tests {
             assert!(!reference.contains(hidden), "{hidden}");
         }
     }
-    
+
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definition_is_valid() {
         Args::command().debug_assert();
     }
 
     #[test]
-    fn names_of_topics_and_of_actions_go_together() {
+    fn parses_names_next_to_subcommands() {
         let parse = |words: &[&str]| Args::try_parse_from([&["milena"], words].concat());
         assert!(matches!(parse(&["topics", "orders*"]).unwrap().command, Command::Topics(_)));
         for words in [
@@ -303,6 +303,6 @@ mod tests {
             parse(&["-X", "sasl.password: s3cret", "topics"]).unwrap_err(),
         )
         .to_string();
-        assert!(wrong.contains("NAME=VALUE is expected") && !wrong.contains("s3cret"), "{wrong}");
+        assert!(wrong.contains("expected NAME=VALUE") && !wrong.contains("s3cret"), "{wrong}");
     }
 }

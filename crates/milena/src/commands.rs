@@ -1,4 +1,4 @@
-//! The commands, a file each: what they take, and how they show what the cluster answers.
+//! One module per command, each with its arguments and its output.
 
 pub mod backup;
 pub mod brokers;
@@ -30,7 +30,7 @@ use crate::{
     output::Out,
 };
 
-/// Does what the command line says.
+/// Runs the selected command.
 pub async fn run(args: Args, out: &mut Out) -> Done {
     if let Command::Completions { shell, typed } = args.command {
         return match typed.is_empty() {
@@ -77,16 +77,16 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
     }
 }
 
-/// What a user reads in the place of an empty list, where rights hide topics.
+/// The message shown instead of an empty list when ACLs hide all topics.
 const NO_TOPICS_ALLOWED: &str =
-    "You may see no topics: your login has no right to describe any that this cluster has.";
+    "No topics are visible: your user is not authorized to describe any topic in this cluster.";
 
-/// `0,1,2`
+/// Joins ids with commas: `0,1,2`.
 fn ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Tells of each of several things that it was done; the first that was refused ends the command, after the others are told.
+/// Prints the outcome for each resource, then returns the first error, if any.
 fn tell(out: &mut Out, outcomes: Vec<(String, milena_admin::Result<()>)>, kind: &str, done: &str) -> Done {
     let mut refused = None;
     for (name, outcome) in outcomes {

@@ -1,4 +1,4 @@
-//! Scripts with which shells complete the command line, names of topics and groups among them.
+//! Shell completion scripts, which also complete topic and group names from the cluster.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -13,12 +13,12 @@ use crate::{
     output::{Out, escape},
 };
 
-/// A shell is not held up for longer by a cluster that does not answer.
+/// Maximum time that an unresponsive cluster can block the shell.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Stands for the word at the cursor. Every argument that takes a name takes this one, too.
+/// Placeholder for the word at the cursor. It is valid for every argument that takes a name.
 const CURSOR_WORD: &str = "topic/\u{1}";
 
-/// The script of a shell.
+/// Returns the completion script for `shell`.
 pub fn script(shell: Shell) -> String {
     let mut script = Vec::new();
     generate(shell, &mut Args::command(), "milena", &mut script);
@@ -31,7 +31,7 @@ pub fn script(shell: Shell) -> String {
     }
 }
 
-/// Has zsh ask for names before it goes through what clap knows.
+/// Makes the zsh script complete names before it runs clap's completions.
 fn zsh_with_names(script: &str) -> String {
     script.trim_start_matches("#compdef milena").replacen(
         "_milena() {\n",
@@ -40,13 +40,13 @@ fn zsh_with_names(script: &str) -> String {
     )
 }
 
-/// Writes the names that may follow these words, as the cluster has them that the words lead to.
+/// Prints the names that can follow `typed`, from the cluster that those words select.
 pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> Done {
     let mut words = in_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
     let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
-    // Clap's script for zsh offers no actions where names may stand in their place.
+    // Clap's zsh script omits subcommands if a name can appear in the same position.
     if let (Shell::Zsh, Some((command, inner))) = (shell, matches.subcommand())
         && inner.subcommand().is_none()
     {

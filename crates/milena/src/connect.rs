@@ -1,4 +1,4 @@
-//! Which cluster is meant.
+//! Selects the cluster and connects to it.
 
 use std::{
     env,
@@ -11,19 +11,19 @@ use milena_admin::{Cluster, Config, Error, Properties, schemas::Registry};
 
 use crate::{Stop, args::Connect, kubernetes, output::escape};
 
-/// Where a broker is that nobody has named.
+/// The default broker address.
 const LOCAL_BROKER: &str = "localhost:9092";
 
-/// What helps where there is no broker at all.
+/// The hint shown when no broker is found.
 pub const NO_BROKER_ADVICE: &str =
-    "Name a broker with --bootstrap-server HOST:PORT, or start one: milena-broker serves on localhost:9092.";
+    "Pass a broker with --bootstrap-server HOST:PORT, or run milena-broker to start one on localhost:9092.";
 
-/// Connects to the cluster that the command line, the environment or the machine means.
+/// Connects to the cluster that the flags, the environment or the defaults select.
 pub async fn connect(args: &Connect) -> Result<Cluster, Stop> {
     connect_by(args, read_properties(args)?).await
 }
 
-/// The registry that the settings name, whatever they say of brokers.
+/// Returns the registry in `schema.registry.url`, even if the broker properties are invalid.
 pub fn named_registry(properties: &Properties) -> Result<Option<Registry>, Stop> {
     let config = Config::from_properties(properties);
     let config =
@@ -31,7 +31,7 @@ pub fn named_registry(properties: &Properties) -> Result<Option<Registry>, Stop>
     Ok(Registry::named_by(&config)?)
 }
 
-/// The client settings of the file, the environment and the command line.
+/// Merges the client properties from the config file, the environment and the command line.
 pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     let said = |name| env::var_os(name).filter(|value| !value.is_empty());
     let file = args.command_config.clone().or_else(|| said("MILENA_COMMAND_CONFIG").map(PathBuf::from));
@@ -44,17 +44,14 @@ pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     }
     let unknown: Vec<&str> = properties.unknown().collect();
     if !unknown.is_empty() {
-        eprintln!(
-            "warning: no setting of Kafka's clients, and passed over: {}",
-            escape::line(&unknown.join(", "))
-        );
+        eprintln!("warning: ignoring unknown Kafka client properties: {}", escape::line(&unknown.join(", ")));
     }
     let by_name = args.names_object();
-    // What stands on the command line outranks the environment: a topic is deleted where somebody said.
+    // Flags override the environment, so that a destructive command acts on the cluster that the user named.
     match &args.bootstrap_server {
         Some(_) if by_name => {
-            let error = "--bootstrap-server says where the cluster is, and so do --cluster, --namespace, --context and --kubeconfig";
-            return Err(Stop::advise(error, "Leave out one or the other."));
+            let error = "--bootstrap-server cannot be combined with --cluster, --namespace, --context or --kubeconfig";
+            return Err(Stop::advise(error, "Select the cluster either by address or through Kubernetes."));
         }
         Some(address) => properties.set("bootstrap.servers", address),
         None if by_name => {}
@@ -67,7 +64,7 @@ pub fn read_properties(args: &Connect) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// Connects with these settings.
+/// Connects with the given client properties.
 pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluster, Stop> {
     let by_name = args.names_object();
     if !by_name && properties.get("bootstrap.servers").is_some() {
@@ -83,15 +80,15 @@ pub async fn connect_by(args: &Connect, properties: Properties) -> Result<Cluste
         }
     }
     let (config, found) = kubernetes::find(properties, args).await?;
-    // A person that deletes a topic is to see where.
+    // Show which cluster was selected, because the command may be destructive.
     if io::stderr().is_terminal() {
         eprintln!("KafkaCluster {}", escape::line(&found));
     }
     Ok(Cluster::connect(config).await?)
 }
 
-/// In a pod of a broker: its own name. To a client from localhost a broker says that the others are there, too, as behind
-/// port-forwards.
+/// Returns the pod's hostname as the bootstrap address when running in a pod. Connecting to localhost would
+/// make the broker assume port-forwards and advertise all brokers on localhost.
 fn own_address() -> Option<String> {
     env::var_os("KUBERNETES_SERVICE_HOST")?;
     let host = env::var("HOSTNAME").ok().filter(|host| !host.is_empty())?;

@@ -1,4 +1,4 @@
-//! What people and files say: times, filters, records.
+//! User input: confirmation prompts, record filters, name patterns and records to produce.
 
 mod ask;
 pub mod filter;

@@ -1,4 +1,4 @@
-//! Clusters that are KafkaCluster objects, where kubectl's current context leads.
+//! Finds a KafkaCluster through a kubeconfig, and builds the client config for it.
 
 mod forward;
 mod listener;
@@ -18,11 +18,11 @@ use listener::Listener;
 use pods::{Pods, Pool};
 
 const USER_AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
-/// How long the API server may take to answer.
+/// Connect and response timeout for the API server.
 const API_SERVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The port of brokers whose KafkaCluster names none.
+/// The client port of a KafkaCluster that defines no listeners.
 const POD_CLIENT_PORT: u16 = 9092;
-/// Brokers to begin at: some may be away.
+/// Maximum number of pods to use as bootstrap servers, because some may be down.
 const BOOTSTRAP_PODS: usize = 5;
 
 const NOT_LOGGED_IN: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
@@ -32,7 +32,7 @@ struct List {
     items: Vec<KafkaCluster>,
 }
 
-/// As much of the object as is needed.
+/// The fields of a KafkaCluster that the CLI needs.
 #[derive(Deserialize)]
 struct KafkaCluster {
     metadata: Metadata,
@@ -62,7 +62,7 @@ struct Status {
     listeners: Vec<Shown>,
 }
 
-/// How clients reach a listener.
+/// An entry of `status.listeners`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown {
@@ -76,7 +76,7 @@ fn one() -> i32 {
     1
 }
 
-/// Whether an API server is known here: a kubeconfig, or that of this pod.
+/// Returns true if a kubeconfig or an in-cluster config is available.
 pub fn is_known() -> bool {
     Access::find().is_ok()
 }
@@ -92,20 +92,20 @@ fn access(args: &Connect) -> Result<Access, Stop> {
     Ok(Access { connect: API_SERVER_TIMEOUT, answer: Some(API_SERVER_TIMEOUT), ..access })
 }
 
-/// The way to a KafkaCluster: that of the name, or the only one; and which one it is. What the settings leave open is as the
-/// cluster has it.
+/// Finds the named KafkaCluster, or the only one. Returns its client config and a description for the user.
+/// Properties that the user did not set are derived from the cluster's listeners.
 pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), Stop> {
     let access = access(args)?;
     let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
     let anywhere = name.is_none() && namespace.is_none();
-    // A broker's pod knows its cluster.
+    // In a broker pod, default to the pod's own cluster.
     let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
     let client = milena_kubeclient::client(&access, USER_AGENT).map_err(Stop::because)?;
     let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
     if clusters.is_empty() && anywhere {
-        // Somewhere else, if one may look there.
+        // Search all namespaces, if RBAC allows it.
         clusters = list(&client, "", name).await.unwrap_or_default();
     }
     clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
@@ -134,7 +134,8 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
             .set("bootstrap.servers", shown.map_or_else(service, |shown| shown.bootstrap_servers.clone()));
         return Ok((Config::from_properties(&properties)?, found));
     }
-    // The API server knows the pod; its certificate is for names that lead there otherwise.
+    // The API server authenticates the pod. The broker's certificate lists other hostnames, so skip hostname
+    // verification.
     properties.set("ssl.endpoint.identification.algorithm", "");
     let mut config = Config::from_properties(&properties)?;
     let port = listener.port;
@@ -154,20 +155,20 @@ fn refusal(clusters: &[KafkaCluster], name: Option<&str>, namespace: Option<&str
         let names: Vec<String> = clusters.iter().map(named).collect();
         return Stop::advise(
             "there are several KafkaClusters",
-            format!("Say which: {}", names.join(", or ")),
+            format!("Select one with {}", names.join(", or ")),
         );
     }
     let Some(namespace) = namespace else {
-        let error = "no broker is on localhost:9092, and there is no KafkaCluster where kubectl's current context leads";
+        let error = "no broker is listening on localhost:9092, and there is no KafkaCluster in kubectl's current context";
         return Stop::advise(error, NO_BROKER_ADVICE);
     };
     let name = name.map(|name| format!(" {name}")).unwrap_or_default();
-    let advice = "`kubectl get kafkaclusters -A` lists them; -n NAMESPACE says where one is.";
+    let advice = "List them with `kubectl get kafkaclusters -A`, and select the namespace with -n NAMESPACE.";
     Stop::advise(format!("there is no KafkaCluster{name} in namespace {namespace}"), advice)
 }
 
 async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<KafkaCluster>, Stop> {
-    // By name, where there is one: a broker's pod may see no other.
+    // Select by name if possible, because RBAC lets a broker pod see only its own cluster.
     let selected = ListParams {
         field_selector: name.map(|name| format!("metadata.name={name}")),
         ..ListParams::default()
@@ -177,13 +178,13 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
         .map_err(Stop::because)?;
     match client.request::<List>(request).await {
         Ok(list) => Ok(list.items),
-        // Milena is not installed there.
+        // The CRDs are not installed.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
         Err(error) => Err(Stop::because(format!("KafkaClusters cannot be listed: {}", cause(&error)))),
     }
 }
 
-/// Why the API server has not done something, without kube's wrappers.
+/// Returns the cause of an API server error, without kube's wrapper text.
 fn cause(error: &kube::Error) -> String {
     match error {
         kube::Error::Service(cause) => cause.to_string(),

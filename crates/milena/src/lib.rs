@@ -1,4 +1,15 @@
-//! `milena`: a command line for Kafka clusters.
+//! `milena`, a command-line client for Apache Kafka and Milena clusters.
+//!
+//! [`run`] parses the arguments (`args`), connects (`connect`, `kubernetes`), and calls a module in
+//! `commands`. The Kafka operations are in `milena-admin`. Commands print through `output::Out`, and end
+//! early by returning a `Stop`.
+//!
+//! Invariants:
+//!
+//! - Results go to standard output. Errors, warnings and progress go to standard error.
+//! - Scripts depend on the fields of `-o json` and `-o yaml`, and on released command and flag names. A
+//!   renamed command or flag keeps its old name as a hidden alias.
+//! - Text from the cluster is escaped before it reaches a terminal.
 
 mod advice;
 mod args;
@@ -21,34 +32,34 @@ use output::{Out, escape};
 
 /// Why a command ends early.
 pub(crate) enum Stop {
-    /// It failed; with what helps, if something does.
+    /// The command failed.
     Failed {
-        /// What happened.
+        /// The error message.
         error: String,
-        /// What to do.
+        /// A hint about what to do next.
         advice: Option<String>,
     },
-    /// Nobody reads any more what it says (`milena … | head`), or the user said no.
+    /// Standard output was closed (`milena … | head`), or the user declined a prompt. The exit code is 0.
     Quietly,
-    /// What was looked at is not well, which has been said.
+    /// A check failed, and its findings are already printed. The exit code is 1.
     Unwell,
 }
 
-/// What a command comes to.
+/// The result of a command.
 pub(crate) type Done = Result<(), Stop>;
 
 impl Stop {
-    /// A failure that says it all.
+    /// Creates a failure without a hint.
     pub fn because(error: impl fmt::Display) -> Stop {
         Stop::Failed { error: error.to_string(), advice: None }
     }
 
-    /// The same, with the line of the input at which it happened.
+    /// Prefixes the error with an input line number.
     pub fn at_line(self, number: u64) -> Stop {
         self.about(format_args!("line {number}"))
     }
 
-    /// The same, with what it is about.
+    /// Prefixes the error with the object that it concerns.
     pub fn about(self, what: impl fmt::Display) -> Stop {
         match self {
             Stop::Failed { error, advice } => Stop::Failed { error: format!("{what}: {error}"), advice },
@@ -56,7 +67,7 @@ impl Stop {
         }
     }
 
-    /// The same, and what one may want to know then.
+    /// Replaces the hint.
     pub fn with_advice(self, advice: &str) -> Stop {
         match self {
             Stop::Failed { error, .. } => Stop::advise(error, advice),
@@ -64,7 +75,7 @@ impl Stop {
         }
     }
 
-    /// A failure, and what helps.
+    /// Creates a failure with a hint.
     pub fn advise(error: impl fmt::Display, advice: impl fmt::Display) -> Stop {
         Stop::Failed { error: error.to_string(), advice: Some(advice.to_string()) }
     }
@@ -85,11 +96,11 @@ impl From<io::Error> for Stop {
     }
 }
 
-/// Does what the arguments of this process say.
+/// Runs the command in the process's arguments, and returns the exit code.
 pub fn run() -> ExitCode {
     let args: Args = parse_arguments(args::in_order(env::args_os().collect()));
     let mut out = Out::new(args.output, args.color, args.sort.clone());
-    // One thread is enough: what takes time is the cluster.
+    // One thread is enough, because commands mostly wait for the cluster.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = match runtime {
         Ok(runtime) => runtime.block_on(commands::run(args, &mut out)),

@@ -1,4 +1,4 @@
-//! `milena`: a command line for Kafka clusters.
+//! `milena`, a command-line client for Apache Kafka and Milena clusters.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! What stands for `kubernetes.rs` in a build without that feature: no kubeconfig is read.
+//! Replaces `kubernetes.rs` in builds without the `kubernetes` feature. It reads no kubeconfig.
 
 use milena_admin::{Config, Properties};
 
@@ -18,8 +18,8 @@ pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), Stop> 
 
 fn refusal() -> Stop {
     Stop::advise(
-        "this build cannot ask Kubernetes",
-        "`cargo install --path crates/milena` makes one that can.",
+        "this build has no Kubernetes support",
+        "Install a build with the default features: `cargo install --path crates/milena`.",
     )
 }
 

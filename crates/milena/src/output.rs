@@ -1,4 +1,4 @@
-//! How answers look: tables for people, JSON and YAML for programs.
+//! Output formats: tables for people, JSON and YAML for scripts.
 
 pub mod escape;
 pub mod markup;
@@ -24,22 +24,22 @@ pub use table::{Cell, Style, Table};
 
 use crate::args::{Color, Output};
 
-/// How often it is looked whether somebody still reads.
+/// Interval between checks whether standard output was closed.
 const CLOSED_OUTPUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Where answers go.
+/// Buffered standard output, with the selected format.
 pub struct Out {
     to: BufWriter<Stdout>,
-    /// Whether people look at it.
+    /// Whether standard output is a terminal.
     terminal: bool,
     colors: bool,
     format: Output,
-    /// The column by which tables are sorted, if that is wanted.
+    /// The value of `--sort`.
     sort: Option<String>,
 }
 
 impl Out {
-    /// Standard output.
+    /// Wraps standard output.
     pub fn new(format: Output, color: Color, sort: Option<String>) -> Out {
         let terminal = io::stdout().is_terminal();
         let wanted = || {
@@ -55,7 +55,7 @@ impl Out {
         Out { to: BufWriter::with_capacity(64 << 10, io::stdout()), terminal, colors, format, sort }
     }
 
-    /// Waits until nobody reads any more what is written.
+    /// Waits until the reader closes standard output.
     pub async fn closed(&self) {
         let is_closed = || {
             let stdout = io::stdout();
@@ -68,32 +68,33 @@ impl Out {
         }
     }
 
-    /// How answers are to be written.
+    /// Returns the output format.
     pub fn format(&self) -> Output {
         self.format
     }
 
-    /// Whether people look at it.
+    /// Returns true if standard output is a terminal.
     pub fn is_terminal(&self) -> bool {
         self.terminal
     }
 
-    /// Whether there are colours.
+    /// Returns true if colors are enabled.
     pub fn has_colors(&self) -> bool {
         self.colors
     }
 
-    /// Whether tables are written, and not what programs read.
+    /// Returns true if the format is `table` or `wide`.
     pub fn writes_tables(&self) -> bool {
         matches!(self.format, Output::Table | Output::Wide)
     }
 
-    /// Whether the columns of a wide table may be needed: to be shown, or to sort by.
+    /// Returns true if the columns of the wide table may be needed, for display or for sorting.
     pub fn needs_all_columns(&self) -> bool {
         self.format == Output::Wide || self.sort.is_some()
     }
 
-    /// Shows things: as a table, or each with all that is known of it.
+    /// Prints a list in the selected format. `name` renders an item for `-o name`, and `table` builds the
+    /// normal or wide table.
     pub fn show<T: Serialize>(
         &mut self,
         things: &[T],
@@ -109,7 +110,7 @@ impl Out {
         if let Some(by) = &self.sort {
             let order = table(things, true).order(by).map_err(io::Error::other)?;
             if order.len() != things.len() {
-                return Err(io::Error::other("--sort: this answer can be sorted as a table alone"));
+                return Err(io::Error::other("--sort: this output can only be sorted in table format"));
             }
             sorted = order.into_iter().filter_map(|place| things.get(place)).collect();
         }
@@ -126,7 +127,8 @@ impl Out {
         self.tables(std::slice::from_ref(table), usize::MAX)
     }
 
-    /// Writes tables below each other, with at most so many rows of each. `--sort` is for those that have its column.
+    /// Writes several tables, each with at most `most_rows` rows. `--sort` applies to the tables that have
+    /// its column.
     pub fn tables(&mut self, tables: &[Table], most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
         let mut tables = tables.to_vec();
@@ -144,14 +146,14 @@ impl Out {
         Ok(())
     }
 
-    /// Writes a table that stands beside the main one: `--sort` is not about it.
+    /// Writes a secondary table, to which `--sort` does not apply.
     pub fn side_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
         table.cut(most_rows);
         table.write(&mut self.to, width, self.colors)
     }
 
-    /// Writes what programs read: YAML where that is wanted, else JSON.
+    /// Writes `value` as YAML if that format is selected, otherwise as JSON.
     pub fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> io::Result<()> {
         let text = match self.format {
             Output::Yaml => serde_yaml::to_string(value).map_err(io::Error::other)?,
@@ -160,7 +162,7 @@ impl Out {
         self.program_text(&text)
     }
 
-    /// Writes one JSON on one line.
+    /// Writes `value` as one line of JSON.
     pub fn json_line<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
         let text = serde_json::to_string(value).map_err(io::Error::other)? + "\n";
         self.program_text(&text)
@@ -173,7 +175,7 @@ impl Out {
         }
     }
 
-    /// Writes a line for people; not where programs read.
+    /// Writes a human-readable line. Does nothing if the format is JSON or YAML.
     pub fn say(&mut self, text: &str) -> io::Result<()> {
         match self.format {
             Output::Json | Output::Yaml => Ok(()),
@@ -181,12 +183,12 @@ impl Out {
         }
     }
 
-    /// A new page of a terminal, for what is shown again and again.
+    /// Clears the terminal, for `--watch`.
     pub fn new_page(&mut self) -> io::Result<()> {
         if self.terminal { self.to.write_all(b"\x1b[H\x1b[2J") } else { Ok(()) }
     }
 
-    /// Writes what was said.
+    /// Flushes the buffer.
     pub fn flush(&mut self) -> io::Result<()> {
         self.to.flush()
     }
@@ -202,7 +204,7 @@ impl Write for Out {
     }
 }
 
-/// Columns and rows of the terminal.
+/// Returns the terminal's size as columns and rows.
 pub fn terminal_size() -> Option<(usize, usize)> {
     let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
     (size.ws_col > 0).then_some((size.ws_col.into(), size.ws_row.into()))

@@ -65,7 +65,8 @@ fn description(arg: &Arg) -> String {
     let mut text = arg.get_help().map(ToString::to_string).unwrap_or_default();
     if arg.get_action().takes_values() {
         let values = arg.get_possible_values();
-        let values: Vec<&str> = values.iter().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
+        let values: Vec<&str> =
+            values.iter().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
         if !values.is_empty() && !arg.is_hide_possible_values_set() {
             text += &format!(" [possible values: {}]", values.join(", "));
         }

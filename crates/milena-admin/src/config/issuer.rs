@@ -1,40 +1,42 @@
-//! Where a client gets its tokens, by the names of Java's clients, of librdkafka and of Strimzi's login module.
+//! OAuth 2 token endpoint config, under the property names of the Java client, librdkafka and Strimzi's login
+//! module.
 
 use std::collections::BTreeMap;
 
 use super::{Properties, TRUSTSTORE_ADVICE, Tls, endpoint, pem_file};
 use crate::{Endpoint, Error, Result};
 
-/// An issuer of OAuth 2 tokens, and what a client shows it.
+/// An OAuth 2 token endpoint, and the client credentials for it.
 #[derive(Clone)]
 pub struct Issuer {
-    /// Its host and port.
+    /// The host and port.
     pub endpoint: Endpoint,
-    /// The rest of its URL.
+    /// The path of the URL.
     pub path: String,
-    /// TLS, unless the URL begins with `http://`.
+    /// The TLS config, or `None` for an `http://` URL.
     pub tls: Option<Tls>,
-    /// The client's id.
+    /// The OAuth client id.
     pub client_id: String,
-    /// The client's secret.
+    /// The OAuth client secret.
     pub client_secret: String,
-    /// What tokens are to be good for.
+    /// The scope to request.
     pub scope: Option<String>,
-    /// What brokers are told beside the token, each as `name=value` (KIP-342).
+    /// SASL extensions to send to brokers with the token, each as `name=value` (KIP-342).
     pub extensions: Vec<String>,
 }
 
 impl Issuer {
-    /// `options`: those of `sasl.jaas.config`.
+    /// Builds the config for the token endpoint `url`. `options` holds the options of `sasl.jaas.config`.
     pub(super) fn from_properties(
         url: &str,
         properties: &Properties,
         options: &BTreeMap<String, String>,
     ) -> Result<Issuer> {
-        // The URL is not repeated: it may have a password in it.
+        // Keep the URL out of the error, because it may contain a password.
         let wrong_url = || {
             Error::Setting(
-                "sasl.oauthbearer.token.endpoint.url is like https://HOST/PATH or file:///PATH".to_owned(),
+                "sasl.oauthbearer.token.endpoint.url must have the form https://HOST/PATH or file:///PATH"
+                    .to_owned(),
             )
         };
         let (tls, port, rest) = match url.split_once("://") {
@@ -59,7 +61,7 @@ impl Issuer {
             ["clientSecret", "oauth.client.secret"],
         );
         let Some((client_id, client_secret)) = id.zip(secret) else {
-            let text = "an issuer of tokens takes sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret, or clientId and \
+            let text = "a token endpoint requires sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret, or clientId and \
                         clientSecret in sasl.jaas.config";
             return Err(Error::Setting(text.to_owned()));
         };
@@ -74,7 +76,8 @@ impl Issuer {
         Ok(Issuer { endpoint, path: format!("/{path}"), tls, client_id, client_secret, scope, extensions })
     }
 
-    /// Believes the authorities that librdkafka's settings name for it, else those that are believed of brokers, as Java does.
+    /// Returns the TLS config for the endpoint. It trusts the CAs in librdkafka's `https.ca.*` properties, or
+    /// else the brokers' CAs, as the Java client does.
     fn tls(properties: &Properties) -> Result<Tls> {
         let authorities = match (properties.get("https.ca.pem"), properties.get("https.ca.location")) {
             (Some(pem), _) => Some(pem.as_bytes().to_vec()),

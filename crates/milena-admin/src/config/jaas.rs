@@ -1,4 +1,4 @@
-//! The client's credentials: `sasl.jaas.config`, or the plain settings that other clients have for the same.
+//! Reads SASL credentials from `sasl.jaas.config`, or from the equivalent properties of other clients.
 
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 
@@ -7,7 +7,7 @@ use crate::{Error, Result};
 
 pub fn sasl(properties: &Properties) -> Result<Sasl> {
     let options = properties.get("sasl.jaas.config").map(options).transpose()?.unwrap_or_default();
-    // Kafka's default is GSSAPI, which is not known here.
+    // Kafka's default is GSSAPI, which this client does not support.
     let mechanism = properties.get("sasl.mechanism").unwrap_or("PLAIN").to_ascii_uppercase();
     let credentials = || {
         let say = |setting: &str, option: &str| {
@@ -17,7 +17,7 @@ pub fn sasl(properties: &Properties) -> Result<Sasl> {
         match (say("sasl.username", "username"), say("sasl.password", "password")) {
             (Some(username), Some(password)) => Ok((username, password)),
             _ => Err(Error::Setting(format!(
-                "{mechanism} takes sasl.username and sasl.password, or both in sasl.jaas.config"
+                "{mechanism} requires sasl.username and sasl.password, or both in sasl.jaas.config"
             ))),
         }
     };
@@ -29,7 +29,7 @@ pub fn sasl(properties: &Properties) -> Result<Sasl> {
         }
         "OAUTHBEARER" => token(properties, &options),
         _ => Err(Error::Setting(format!(
-            "sasl.mechanism is PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER here, not {mechanism}"
+            "sasl.mechanism must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, not {mechanism}"
         ))),
     }
 }
@@ -38,11 +38,11 @@ fn token(properties: &Properties, options: &BTreeMap<String, String>) -> Result<
     if let Some(token) = properties.get("sasl.oauthbearer.token") {
         return Ok(Sasl::Token(token.to_owned()));
     }
-    // The option is that of Strimzi's login module.
+    // This option belongs to Strimzi's login module.
     let of_strimzi = options.get("oauth.token.endpoint.uri").map(String::as_str);
     let Some(url) = properties.get("sasl.oauthbearer.token.endpoint.url").or(of_strimzi) else {
-        let text = "OAUTHBEARER takes a token, sasl.oauthbearer.token, or sasl.oauthbearer.token.endpoint.url: file:///… for a \
-                    file with one, https://… for an issuer";
+        let text = "OAUTHBEARER requires sasl.oauthbearer.token or sasl.oauthbearer.token.endpoint.url \
+                    (file:///… for a token file, https://… for a token endpoint)";
         return Err(Error::Setting(text.to_owned()));
     };
     match url.strip_prefix("file://") {
@@ -51,16 +51,18 @@ fn token(properties: &Properties, options: &BTreeMap<String, String>) -> Result<
     }
 }
 
-/// The options of a login module: `org.….PlainLoginModule required username="alice" password="secret";`. What is wrong is said
-/// without any of it: a password that is not quoted as it should be looks like other options.
+/// Parses the options of a JAAS login module: `org.….PlainLoginModule required username="alice"
+/// password="secret";`.
+///
+/// Errors quote none of the input, because a badly quoted password looks like other options.
 ///
 /// # Errors
-/// [`Error::Setting`] where they cannot be read.
+/// Returns [`Error::Setting`] for a syntax error.
 pub fn options(text: &str) -> Result<BTreeMap<String, String>> {
     let wrong = || {
         Error::Setting(
-            "sasl.jaas.config cannot be read: it is like MODULE required username=\"…\" password=\"…\"; and a \" or \\ within \
-             quotes has a \\ before it, which is \\\\ in a file"
+            "sasl.jaas.config cannot be read: expected MODULE required username=\"…\" password=\"…\"; inside quotes, \
+             escape \" and \\ with a \\ (written \\\\ in a properties file)"
                 .to_owned(),
         )
     };
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_a_module() {
+    fn parses_options_and_hides_secrets_in_errors() {
         let told = options("a.B required x=\"1 2\" y='a\\'b' z=3 ;").unwrap();
         assert_eq!(told.into_values().collect::<Vec<_>>(), ["1 2", "a'b", "3"]);
         for wrong in
@@ -121,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text in "[a-z=;\"'\\\\ ]*") {
+        fn arbitrary_input_does_not_panic(text in "[a-z=;\"'\\\\ ]*") {
             let _ = options(&text);
         }
     }

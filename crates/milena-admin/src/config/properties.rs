@@ -1,17 +1,17 @@
-//! Settings by name, as in the files of Kafka's tools.
+//! Client properties, and the Java properties file format that Kafka's tools use.
 
 use std::{collections::BTreeMap, fmt, fs, path::Path, time::Duration};
 
 use crate::{Error, Result};
 
-/// Settings by name.
+/// A map of client properties.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties(BTreeMap<String, String>);
 
-/// The number of a line, from 1, and the name and value in it.
+/// A 1-based line number, and the name and value on that line.
 type Line = (usize, String, String);
 
-/// What librdkafka calls otherwise, and Kafka's name for it.
+/// librdkafka property names, each with its name in the Java client.
 const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
@@ -24,23 +24,23 @@ const PROPERTY_SYNONYMS: &[(&str, &str)] = &[
     ("ssl.key.pem", "ssl.keystore.key"),
 ];
 
-/// The names that Kafka's clients, librdkafka and clients of schema registries know.
+/// The property names of the Java client, librdkafka and schema registry clients.
 const KNOWN_PROPERTIES: &str = include_str!("names.txt");
-/// What begins so has names that users choose.
+/// Prefixes of properties whose names the user chooses.
 const FREE_PROPERTY_PREFIXES: [&str; 2] = ["config.providers.", "metrics.context."];
 
 impl fmt::Debug for Properties {
-    /// Without values, for some are secrets.
+    /// Omits the values, because some are secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
 impl Properties {
-    /// What a file says in Java's format of properties.
+    /// Reads a Java properties file.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the file cannot be read or parsed.
     pub fn read(path: &Path) -> Result<Properties> {
         let bytes = fs::read(path)
             .map_err(|error| Error::Setting(format!("{} cannot be read: {error}", path.display())))?;
@@ -48,10 +48,10 @@ impl Properties {
             .map_err(|error| Error::Setting(format!("{}: {error}", path.display())))
     }
 
-    /// The same of a text.
+    /// Parses text in the Java properties format.
     ///
     /// # Errors
-    /// [`Error::Setting`] for an escape that is none.
+    /// Returns [`Error::Setting`] for an invalid escape sequence.
     pub fn parse(text: &str) -> Result<Properties> {
         let lines =
             Properties::lines(text).map_err(|(line, why)| Error::Setting(format!("line {line}: {why}")))?;
@@ -62,10 +62,10 @@ impl Properties {
         Ok(properties)
     }
 
-    /// Each setting of a text as it is written: its line, from 1, its name and its value.
+    /// Returns the 1-based line number, name and value of each property in `text`, without mapping synonyms.
     ///
     /// # Errors
-    /// The line of an escape that is none, and what is wrong with it.
+    /// Returns the line number and a description of an invalid escape sequence.
     pub fn lines(text: &str) -> std::result::Result<Vec<Line>, (usize, String)> {
         let mut settings = Vec::new();
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -75,24 +75,27 @@ impl Properties {
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            // An odd number of backslashes at the end: the next line belongs to it.
+            // An odd number of trailing backslashes continues the line.
             while line.chars().rev().take_while(|letter| *letter == '\\').count() % 2 == 1 {
                 line.pop();
                 line.push_str(lines.next().map_or("", |(_, next)| next.trim_start()));
             }
             let (name, value) = split(&line);
             let wrong = || {
-                (number + 1, "\\u begins a letter with four digits; a backslash itself is \\\\".to_owned())
+                (
+                    number + 1,
+                    "\\u must be followed by 4 hex digits; write a literal backslash as \\\\".to_owned(),
+                )
             };
             let [name, value] = [name, value].map(unescaped);
-            // Kafka passes over blanks around a value, escaped ones, too.
+            // Kafka trims whitespace around a value, even escaped whitespace.
             let value = value.ok_or_else(wrong)?.trim_matches(|letter| letter <= ' ').to_owned();
             settings.push((number + 1, name.ok_or_else(wrong)?, value));
         }
         Ok(settings)
     }
 
-    /// The text of a file as it was saved: in UTF-8, by a shell of Windows in UTF-16, or in Latin-1, which Java reads.
+    /// Decodes a text file from UTF-8, UTF-16 (which Windows shells write), or Latin-1 (which Java reads).
     #[must_use]
     pub fn decode(bytes: &[u8]) -> String {
         let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -102,7 +105,7 @@ impl Properties {
         match bytes {
             [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
             [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-            // Without a mark the first letter tells, which is one of ASCII.
+            // Without a byte order mark, detect UTF-16 from the first character, which is ASCII.
             [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
             [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
             _ => match str::from_utf8(bytes) {
@@ -112,22 +115,22 @@ impl Properties {
         }
     }
 
-    /// Says something anew, by Kafka's name or librdkafka's.
+    /// Sets a property by its Java or librdkafka name.
     pub fn set(&mut self, name: &str, value: impl Into<String>) {
         let synonym = PROPERTY_SYNONYMS.iter().find(|(other, _)| *other == name);
         self.0.insert(synonym.map_or(name, |(_, name)| name).to_owned(), value.into());
     }
 
-    /// What is said under a name of Kafka's.
+    /// Returns a property by its Java name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Names that no client of Kafka knows: typing errors, or settings of something else.
+    /// Returns the names that no Kafka client knows, such as typos or properties of other programs.
     pub fn unknown(&self) -> impl Iterator<Item = &str> {
         let is_known = |name: &str| {
-            // Those of a schema registry may have this before them.
+            // Schema registry properties can have this prefix.
             let name = name.strip_prefix("schema.registry.").filter(|rest| *rest != "url").unwrap_or(name);
             KNOWN_PROPERTIES.split_ascii_whitespace().any(|known| known == name)
                 || FREE_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -135,7 +138,7 @@ impl Properties {
         self.0.keys().map(String::as_str).filter(move |name| !is_known(name))
     }
 
-    /// Those whose names begin so, without that beginning.
+    /// Returns the properties whose names start with `prefix`, with the prefix removed.
     pub(super) fn below(&self, prefix: &str) -> Properties {
         let mut below = Properties::default();
         for (name, value) in &self.0 {
@@ -146,22 +149,22 @@ impl Properties {
         below
     }
 
-    /// Whether something is switched off.
+    /// Returns true if the property is set to `false`.
     pub(super) fn is_off(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("false"))
     }
 
     pub(super) fn milliseconds(&self, name: &str) -> Result<Option<Duration>> {
         let parse = |text: &str| text.trim().parse().map(Duration::from_millis);
-        let wrong = |_| Error::Setting(format!("{name} is a number of milliseconds"));
+        let wrong = |_| Error::Setting(format!("{name} must be a number of milliseconds"));
         self.get(name).map(parse).transpose().map_err(wrong)
     }
 
-    /// The bytes of the file that a setting names.
+    /// Reads the file that the property `name` points to.
     pub(super) fn file(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let Some(path) = self.get(name) else { return Ok(None) };
         if path.contains("-----BEGIN") {
-            let text = format!("{name} names a file; PEM itself goes into {}", in_place(name));
+            let text = format!("{name} must be a file path; put inline PEM in {}", in_place(name));
             return Err(Error::Setting(text));
         }
         match fs::read(path) {
@@ -171,7 +174,7 @@ impl Properties {
     }
 }
 
-/// The setting that takes what another one names a file of.
+/// Returns the property that takes inline PEM instead of the file property `name`.
 fn in_place(name: &str) -> &'static str {
     match name {
         "ssl.truststore.location" => "ssl.truststore.certificates",
@@ -180,7 +183,7 @@ fn in_place(name: &str) -> &'static str {
     }
 }
 
-/// Name and value, between which are `=`, `:` or white space.
+/// Splits a line into name and value at `=`, `:` or whitespace.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|letter: char| {
@@ -193,10 +196,10 @@ fn split(line: &str) -> (&str, &str) {
     (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start())
 }
 
-/// What a text with escapes says; none where there is a wrong one.
+/// Resolves escape sequences. Returns `None` if one is invalid.
 fn unescaped(text: &str) -> Option<String> {
     let mut letters = text.chars();
-    // Java's letters are units of UTF-16, and of some it takes two.
+    // Java's `\u` escapes are UTF-16 code units, and some characters need two.
     let mut plain: Vec<u16> = Vec::with_capacity(text.len());
     while let Some(letter) = letters.next() {
         let letter = match letter {
@@ -226,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    /// What a text says under a name, and Java's `Properties` with it.
+    /// Input text, property name, and the value that Java's `Properties` returns.
     const PROPERTY_CASES: &[(&str, &str, &str)] = &[
         ("security.protocol = SSL  ", "security.protocol", "SSL"),
         ("sasl.mechanism:PLAIN\t", "sasl.mechanism", "PLAIN"),
@@ -250,7 +253,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_file_says_what_java_reads() {
+    fn parsing_matches_java() {
         for (text, name, value) in PROPERTY_CASES {
             assert_eq!(Properties::parse(text).unwrap().get(name), Some(*value), "{text:?}");
         }
@@ -261,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_however_it_was_saved() {
+    fn decodes_utf8_utf16_and_latin1() {
         let line = "sasl.password=größe\n";
         let utf16 =
             |order: fn(u16) -> [u8; 2]| format!("\u{feff}{line}").encode_utf16().flat_map(order).collect();
@@ -281,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_both_clients_and_others_are_told() {
+    fn synonyms_are_mapped_and_unknown_names_reported() {
         let both =
             "ssl.ca.location=/ca\nsasl.mechanisms=PLAIN\nmetadata.broker.list=a:1\nlinger.ms=5\ngroup.id=g\n";
         let properties =
@@ -296,7 +299,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(bytes: Vec<u8>, letters in "[a=\\\\u0-9\n ]*") {
+        fn arbitrary_input_does_not_panic(bytes: Vec<u8>, letters in "[a=\\\\u0-9\n ]*") {
             let _ = Properties::parse(&Properties::decode(&bytes));
             let _ = Properties::parse(&letters);
         }

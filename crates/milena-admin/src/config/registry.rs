@@ -1,15 +1,15 @@
-//! How a schema registry is reached, by the names that Confluent's serialisers have for it.
+//! Schema registry client config, under the property names of Confluent's serializers.
 
 use std::collections::BTreeMap;
 
 use super::{Issuer, Properties, Sasl, Tls, endpoint, jaas};
 use crate::{Endpoint, Error, Result};
 
-/// The setting that names a registry.
+/// The property with the registry's URLs.
 pub const REGISTRY_URL: &str = "schema.registry.url";
-/// Tools that have settings of brokers, too, put this before those of the registry.
+/// The prefix of registry properties in tools that also have broker properties.
 const REGISTRY_PREFIX: &str = "schema.registry.";
-/// Settings that Confluent Cloud wants beside a token, and their headers.
+/// Properties that Confluent Cloud requires with a token, and the HTTP headers that carry them.
 const TOKEN_HEADERS: [(&str, &str); 2] = [
     ("bearer.auth.logical.cluster", "target-sr-cluster"),
     ("bearer.auth.identity.pool.id", "confluent-identity-pool-id"),
@@ -19,14 +19,14 @@ const TOKEN_HEADERS: [(&str, &str); 2] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryUrl {
     pub endpoint: Endpoint,
-    /// What stands before each route: empty, or like `/apis/ccompat/v7`.
+    /// The path prefix of every request: empty, or such as `/apis/ccompat/v7`.
     pub path: String,
     pub has_tls: bool,
 }
 
-/// What the settings say of a registry.
+/// The parsed schema registry properties.
 pub struct RegistrySettings {
-    /// Empty where they name none.
+    /// The registry's URLs. Empty if `schema.registry.url` is not set.
     pub urls: Vec<RegistryUrl>,
     pub login: Option<Sasl>,
     pub headers: Vec<(&'static str, String)>,
@@ -52,7 +52,8 @@ impl RegistrySettings {
         Ok(RegistrySettings { urls, login: login(properties, user_in_url)?, headers })
     }
 
-    /// TLS to a registry that is named: by `schema.registry.ssl.*`, or where there is none, as to brokers.
+    /// Returns the TLS config for an external registry: from `schema.registry.ssl.*` if present, otherwise
+    /// the same as for brokers.
     pub fn tls(properties: &Properties) -> Result<Tls> {
         let own = properties.below(REGISTRY_PREFIX);
         if own.below("ssl.") == Properties::default() {
@@ -79,7 +80,7 @@ fn login(properties: &Properties, user_in_url: Option<Sasl>) -> Result<Option<Sa
         return issued_token(properties, url).map(Some);
     }
     let Some(user) = setting(properties, "basic.auth.user.info") else { return Ok(user_in_url) };
-    let wrong = || Error::Setting("basic.auth.user.info is NAME:PASSWORD".to_owned());
+    let wrong = || Error::Setting("basic.auth.user.info must have the form NAME:PASSWORD".to_owned());
     let (username, password) = user.split_once(':').ok_or_else(wrong)?;
     Ok(Some(Sasl::Plain { username: username.to_owned(), password: password.to_owned() }))
 }
@@ -95,18 +96,19 @@ fn issued_token(properties: &Properties, url: &str) -> Result<Sasl> {
     }
     if !options.contains_key("clientId") || !options.contains_key("clientSecret") {
         let text =
-            "bearer.auth.issuer.endpoint.url takes bearer.auth.client.id and bearer.auth.client.secret";
+            "bearer.auth.issuer.endpoint.url requires bearer.auth.client.id and bearer.auth.client.secret";
         return Err(Error::Setting(text.to_owned()));
     }
-    // Without the settings of the brokers' own issuer, which would go before these.
+    // Leave out the brokers' OAuth properties, which would take precedence over these.
     let issuer = Issuer::from_properties(url, &properties.below(REGISTRY_PREFIX), &options)?;
     Ok(Sasl::Issuer(Box::new(issuer)))
 }
 
-/// `https://NAME:PASSWORD@HOST:PORT/PATH`, of which all but the host may be left out.
+/// Parses `https://NAME:PASSWORD@HOST:PORT/PATH`. Only the host is required.
 fn parse_url(text: &str) -> Result<(RegistryUrl, Option<Sasl>)> {
-    // The URL is not repeated: it may have a password in it.
-    let wrong = || Error::Setting(format!("{REGISTRY_URL} is like http://HOST:8081 or https://HOST/PATH"));
+    // Keep the URL out of the error, because it may contain a password.
+    let wrong =
+        || Error::Setting(format!("{REGISTRY_URL} must have the form http://HOST:8081 or https://HOST/PATH"));
     let (has_tls, port, rest) = match text.split_once("://") {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (true, 443, rest),
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (false, 80, rest),
@@ -130,7 +132,7 @@ fn parse_url(text: &str) -> Result<(RegistryUrl, Option<Sasl>)> {
 }
 
 fn percent_decoded(text: &str) -> String {
-    // These three mean something in a form alone.
+    // Protect these characters, which are special only in form encoding.
     let text = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
     form_urlencoded::parse(text.as_bytes()).map(|(decoded, _)| decoded).collect()
 }
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_are_read_as_people_type_them() {
+    fn parses_url_variants() {
         for (typed, meant) in [
             ("http://localhost:8081/", "http://localhost:8081"),
             ("localhost", "http://localhost:8081"),
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_login_goes_to_another_registry_only_where_that_is_said() {
+    fn broker_credentials_are_reused_only_with_sasl_inherit() {
         let login = |lines: &str| match settings(lines).unwrap().login {
             Some(Sasl::Plain { username, password }) => format!("{username} {password}"),
             Some(Sasl::Token(token)) => token,

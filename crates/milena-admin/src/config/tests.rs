@@ -5,7 +5,7 @@ fn config(lines: &str) -> Result<Config> {
 }
 
 #[test]
-fn addresses() {
+fn parses_broker_addresses() {
     for (address, host, port) in [
         ("localhost", "localhost", 9092),
         (" kafka:9093 ", "kafka", 9093),
@@ -24,7 +24,7 @@ fn addresses() {
 }
 
 #[test]
-fn kafkas_settings_say_how_to_log_in() {
+fn parses_sasl_properties() {
     let plain = config(
         "bootstrap.servers=a:1,b\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"al\\\\\"ice\" password='p=;w';",
     )
@@ -42,7 +42,7 @@ fn kafkas_settings_say_how_to_log_in() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_what_would() {
+fn invalid_properties_are_rejected_with_hints() {
     for (lines, says) in [
         ("security.protocol=TLS", "SASL_SSL"),
         ("security.protocol=SASL_SSL", "sasl.username"),
@@ -60,7 +60,7 @@ fn what_makes_no_sense_is_refused_with_what_would() {
     }
 }
 
-/// Everything that could hold a secret does here, and something else is wrong with each.
+/// Each case puts a secret in a property that can hold one, and makes the config invalid.
 #[test]
 fn no_message_shows_a_secret() {
     let folder = tempfile::tempdir().unwrap();
@@ -97,7 +97,7 @@ fn no_message_shows_a_secret() {
 }
 
 #[test]
-fn an_issuer_is_named_as_each_client_does() {
+fn token_endpoint_accepts_java_librdkafka_and_strimzi_names() {
     let url = "sasl.oauthbearer.token.endpoint.url=https://login.example/realms/a/token";
     for lines in [
         format!("{url}\nsasl.jaas.config=a.B required clientId='id' clientSecret='s' scope='kafka';"),
@@ -121,7 +121,7 @@ fn an_issuer_is_named_as_each_client_does() {
 }
 
 #[test]
-fn certificates_and_keys_may_stand_in_the_settings_themselves() {
+fn accepts_inline_pem() {
     let made = rcgen::generate_simple_self_signed(["kafka".to_owned()]).unwrap();
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     for [trust, chain, own] in [

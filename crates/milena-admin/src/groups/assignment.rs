@@ -1,10 +1,11 @@
-//! Which partitions a member of a classic group has: bytes that its leader wrote, in any client library.
+//! Decodes the assignment of a classic group member. Any client library can be the group leader that wrote
+//! it.
 
 use bytes::{Buf as _, Bytes, TryGetError};
 
 use super::Owned;
 
-/// The partitions by topic; none where the bytes are no assignment of Kafka's consumers.
+/// Returns the assigned partitions by topic, or `None` if the bytes are not a consumer protocol assignment.
 pub fn owned(mut bytes: Bytes) -> Option<Vec<Owned>> {
     if bytes.is_empty() {
         return Some(Vec::new());
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_by_topic() {
+    fn decodes_consumer_assignment() {
         let bytes = b"\0\0\0\0\0\x01\0\x01a\0\0\0\x02\0\0\0\x05\0\0\0\x03\xff\xff\xff\xff";
         let expected = vec![Owned { topic: "a".to_owned(), partitions: vec![3, 5] }];
         assert_eq!(owned(Bytes::from_static(bytes)), Some(expected));
@@ -49,7 +50,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_much(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             let _ = owned(bytes.into());
         }
     }

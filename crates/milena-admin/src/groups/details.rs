@@ -1,4 +1,4 @@
-//! The members of groups and what they read.
+//! Describes groups: their members, assignments and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,25 +16,26 @@ use serde::Serialize;
 use super::{DeadLetters, Group, StreamsDetails, assignment, progress::Progress};
 use crate::{Cluster, Error, Result, connection::Connection};
 
-/// A group, its members and how far they are.
+/// A group with its members and offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupDetails {
-    /// Its name.
+    /// The group id.
     pub name: String,
-    /// `Stable`, `Empty` and others.
+    /// The state, such as `Stable` or `Empty`.
     pub state: String,
-    /// `classic`, `consumer` (KIP-848), `share` or `streams`.
+    /// The group type: `classic`, `consumer` (KIP-848), `share` or `streams`.
     pub kind: String,
-    /// How partitions are shared out: `range`, `uniform` and others.
+    /// The assignment strategy, such as `range` or `uniform`.
     pub assignor: String,
-    /// The broker that coordinates it.
+    /// The id of the coordinator broker.
     pub coordinator: i32,
-    /// Its members.
+    /// The members.
     pub members: Vec<Member>,
-    /// Each partition that it has read or is to read.
+    /// The offsets and lag of each partition that the group has consumed or is assigned.
     pub progress: Vec<Progress>,
-    /// What a share group with a dead-letter topic has given up; not in lists of groups.
+    /// The dead letters of a share group that has a dead-letter topic. Only [`Cluster::describe_groups`] sets
+    /// this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<DeadLetters>,
     /// The tasks of a Streams group.
@@ -46,30 +47,30 @@ pub struct GroupDetails {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its id.
+    /// The member id.
     pub id: String,
-    /// Its name where that stays over restarts (`group.instance.id`).
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// What its client calls itself.
+    /// The `client.id`.
     pub client: String,
-    /// Where it is.
+    /// The client's host.
     pub host: String,
-    /// What it reads.
+    /// The assigned partitions.
     pub partitions: Vec<Owned>,
 }
 
-/// Partitions of a topic that a member has.
+/// The partitions of one topic that are assigned to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Owned {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// Their numbers.
+    /// The partition numbers.
     pub partitions: Vec<i32>,
 }
 
 impl GroupDetails {
-    /// How many records are not read yet; none where that is not known of any partition.
+    /// Returns the total lag in offsets, or `None` if no partition has a known lag.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
         Progress::sum(&self.progress)
@@ -77,10 +78,11 @@ impl GroupDetails {
 }
 
 impl Cluster {
-    /// Groups with their members and progress. Coordinators and leaders are asked side by side.
+    /// Returns the named groups with their members and offsets. Queries coordinators and leaders
+    /// concurrently.
     ///
     /// # Errors
-    /// One of them does not exist or may not be seen.
+    /// Fails if a group does not exist, or the user may not describe it.
     pub async fn describe_groups(&self, names: &[String]) -> Result<Vec<GroupDetails>> {
         let coordinators = self.coordinators(names).await?;
         let mut found = self.describe_existing(&coordinators).await?;
@@ -92,10 +94,10 @@ impl Cluster {
         names.iter().map(details).collect()
     }
 
-    /// The same of groups that were listed, without those that are gone by now.
+    /// Describes groups from [`Cluster::groups`], and skips those that were deleted since.
     ///
     /// # Errors
-    /// One of them may not be seen.
+    /// Fails if the user may not describe one of the groups.
     pub async fn describe_listed(&self, groups: &[Group]) -> Result<Vec<GroupDetails>> {
         self.describe_existing(&Group::by_coordinator(groups)).await
     }
@@ -127,7 +129,7 @@ impl Cluster {
         Ok(groups)
     }
 
-    /// Adds what partitions hold of which nobody has committed an offset yet.
+    /// Adds the end offset and record count of partitions without a committed offset.
     async fn find_ends(&self, groups: &mut [GroupDetails]) -> Result<()> {
         let mut unread: Vec<&mut Progress> =
             groups.iter_mut().flat_map(|group| &mut group.progress).collect();
@@ -158,7 +160,7 @@ impl Cluster {
     }
 }
 
-/// Those that are groups of KIP-848.
+/// Describes those of `names` that are KIP-848 consumer groups.
 async fn new_groups(
     connection: &Connection,
     coordinator: i32,
@@ -172,7 +174,7 @@ async fn new_groups(
     let mut found = Vec::new();
     for group in connection.ask(&request, i16::MAX).await?.groups {
         let name = group.group_id.to_string();
-        // That is what a group of the classic protocol is to this request.
+        // Classic groups get one of these errors from this request.
         let other = [ResponseError::GroupIdNotFound.code(), ResponseError::UnsupportedVersion.code()];
         if other.contains(&group.error_code) {
             continue;
@@ -207,7 +209,7 @@ fn new_member(member: new::Member) -> Member {
     }
 }
 
-/// None where there is no such group.
+/// Converts a classic group's description. Returns `None` if the group does not exist.
 fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Option<GroupDetails>> {
     let name = group.group_id.to_string();
     if group.error_code == ResponseError::GroupIdNotFound.code() || group.group_state.as_str() == "Dead" {
@@ -220,7 +222,7 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
         instance: member.group_instance_id.map(|id| id.to_string()),
         client: member.client_id.to_string(),
         host: member.client_host.trim_start_matches('/').to_owned(),
-        // Others have formats of their own.
+        // Other protocol types have their own assignment formats.
         partitions: of_consumers
             .then(|| assignment::owned(member.member_assignment))
             .flatten()
@@ -240,7 +242,8 @@ fn classic_group(group: classic::DescribedGroup, coordinator: i32) -> Result<Opt
 }
 
 impl GroupDetails {
-    /// Names the client that reads a partition, and adds those that a member has and nobody has committed an offset of.
+    /// Records the assigned client of each partition, and adds assigned partitions that have no committed
+    /// offset.
     fn add_unread(&mut self) {
         for member in &self.members {
             for Owned { topic, partitions } in &member.partitions {

@@ -1,4 +1,4 @@
-//! How far groups are: what they have committed, and where partitions end.
+//! Computes group lag from committed offsets and log end offsets.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -15,39 +15,41 @@ use serde::Serialize;
 use super::{InFlight, Waiting};
 use crate::{Cluster, Error, Place, Result, Topic};
 
-/// How far a group is in a partition.
+/// A group's position and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition number.
     pub partition: i32,
-    /// The offset at which the group goes on; none where it has committed nothing.
+    /// The committed offset, if there is one.
     pub committed: Option<i64>,
-    /// Where the partition ends; none where it is gone or has no leader.
+    /// The log end offset, or `None` if the partition was deleted or has no leader.
     pub end: Option<i64>,
-    /// How many offsets are between both.
+    /// The end offset minus the committed offset.
     pub lag: Option<i64>,
-    /// Where nothing is committed: how many offsets there are. From where a group begins its clients decide.
+    /// The number of offsets in the log, set only if nothing is committed. This is not lag, because the
+    /// clients decide where to start.
     pub unread: Option<i64>,
-    /// The client that reads it now.
+    /// The `client.id` of the assigned member.
     pub client: Option<String>,
-    /// The record at which the group stands, once a [`crate::GroupWatch`] has looked; none where it has read all.
+    /// The next unconsumed record, as filled in by [`crate::GroupWatch`]. `None` if the group has caught up.
     pub waiting: Option<Waiting>,
-    /// What a share group has delivered from its start offset on, which stands in the place of the committed one.
+    /// For a share group, the delivered records from the start offset on. `committed` then holds the start
+    /// offset.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_flight: Vec<InFlight>,
 }
 
 impl Progress {
-    /// The lag of all of them; none where it is not known of any, as before a group's first commit.
+    /// Returns the total lag, or `None` if no partition has a known lag, such as before the first commit.
     #[must_use]
     pub fn sum(all: &[Progress]) -> Option<i64> {
         all.iter().filter_map(|progress| progress.lag).reduce(|sum, lag| sum + lag)
     }
 
-    /// Of a partition where nothing is committed.
+    /// Creates the entry for a partition without a committed offset.
     pub(super) fn without_offset(topic: &str, partition: i32) -> Progress {
         let topic = topic.to_owned();
         Progress {
@@ -64,20 +66,20 @@ impl Progress {
     }
 }
 
-/// In how many partitions a group has begun, of those of its topics that hold records.
+/// How many of the partitions in a group's topics have a committed offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Begun {
-    /// Partitions with a committed offset: only these have a lag.
+    /// The number of partitions with a committed offset. Only these have a lag.
     pub begun_partitions: usize,
-    /// All of them.
+    /// The number of partitions that have a committed offset or hold records.
     pub partitions: usize,
-    /// How many offsets the others have.
+    /// The total number of offsets in the partitions without a committed offset.
     pub unread: i64,
 }
 
 impl Begun {
-    /// Of what is known of a group.
+    /// Counts the partitions of one group.
     #[must_use]
     pub fn of(all: &[Progress]) -> Begun {
         let begun = all.iter().filter(|progress| progress.committed.is_some()).count();
@@ -85,7 +87,7 @@ impl Begun {
         Begun { begun_partitions: begun, partitions: begun + others.clone().count(), unread: others.sum() }
     }
 
-    /// Whether there are records in partitions where it has not begun.
+    /// Returns true if a partition holds records but has no committed offset.
     #[must_use]
     pub fn is_partly(&self) -> bool {
         self.begun_partitions < self.partitions
@@ -94,14 +96,16 @@ impl Begun {
 
 impl fmt::Display for Begun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} partitions begun", self.begun_partitions, self.partitions)
+        let missing = self.partitions.saturating_sub(self.begun_partitions);
+        let verb = if missing == 1 { "has" } else { "have" };
+        write!(f, "{missing} of {} partitions {verb} no committed offset", self.partitions)
     }
 }
 
-/// Committed offsets by topic and partition.
+/// Committed offsets as topic, partition and offset.
 type Committed = Vec<(String, i32, i64)>;
 
-/// Adds the partitions of a group's topics where it has committed nothing.
+/// Adds the partitions of the group's topics that have no committed offset.
 fn add_others(progress: &mut Vec<Progress>, topics: &[Topic]) {
     let known: HashSet<(String, i32)> = progress.iter().map(|it| (it.topic.clone(), it.partition)).collect();
     let names: HashSet<&str> = known.iter().map(|(topic, _)| topic.as_str()).collect();
@@ -113,7 +117,7 @@ fn add_others(progress: &mut Vec<Progress>, topics: &[Topic]) {
 }
 
 impl Cluster {
-    /// How far each group is, by name. However many they are, each coordinator and each leader is asked once.
+    /// Returns the progress of each group by name. Requests are batched per coordinator and per leader.
     pub(super) async fn progress(
         &self,
         coordinators: &BTreeMap<i32, Vec<String>>,
@@ -142,7 +146,7 @@ impl Cluster {
         Ok(groups)
     }
 
-    /// Finds out of partitions where nothing is committed what they hold.
+    /// Fills in `end` and `unread` for partitions without a committed offset.
     pub(super) async fn find_unread(&self, mut progress: Vec<&mut Progress>, topics: &[Topic]) -> Result<()> {
         progress.retain(|progress| progress.committed.is_none() && progress.unread.is_none());
         let mut places: Vec<_> = progress.iter().map(|it| (it.topic.clone(), it.partition)).collect();
@@ -161,7 +165,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What groups of one coordinator have committed.
+    /// Fetches the committed offsets of groups that share a coordinator.
     pub(super) async fn committed(
         &self,
         coordinator: i32,

@@ -1,4 +1,4 @@
-//! Setting a group's offsets anew: first what would change, then the change.
+//! Resets group offsets in two steps: plan the changes, then commit them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -13,37 +13,37 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Offsets, Place, Progress, Result, Topic};
 
-/// Where a group is to go on.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// At the first record that is there, at the end, or at a time.
+    /// The earliest offset, the latest offset, or the offset for a timestamp.
     Place(Place),
-    /// At this offset.
+    /// An absolute offset.
     Offset(i64),
-    /// So many offsets further, or back where it is negative.
+    /// A shift from the committed offset. A negative shift moves back.
     Shift(i64),
 }
 
-/// The offset of a partition, and what it is to become.
+/// The planned offset change for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition number.
     pub partition: i32,
-    /// The offset that the group has committed, if any.
+    /// The current committed offset, if any.
     pub from: Option<i64>,
-    /// The new one, which lies within what the partition holds.
+    /// The new offset, clamped to the partition's offset range.
     pub to: i64,
 }
 
 impl Cluster {
-    /// What a reset would change. Without topics it concerns those of which the group has committed offsets. Partitions that
-    /// are there already are in the answer, too.
+    /// Plans an offset reset. If `topics` is empty, covers the partitions with committed offsets. The result
+    /// includes partitions that are already at the target.
     ///
     /// # Errors
-    /// A topic does not exist, or a broker does not answer.
+    /// Fails if a topic does not exist, or a broker does not respond.
     pub async fn plan_reset(
         &self,
         group: &str,
@@ -52,7 +52,7 @@ impl Cluster {
     ) -> Result<Vec<Change>> {
         let names = [group.to_owned()];
         let mut committed: HashMap<(String, i32), i64> = HashMap::new();
-        // A share group has partitions in which it has not begun.
+        // A share group can have partitions without a start offset.
         let mut read: HashSet<(String, i32)> = HashSet::new();
         if let Some(share) = self.find_share_group(group).await? {
             for Progress { topic, partition, committed: start, .. } in share.progress {
@@ -109,7 +109,7 @@ impl Cluster {
     /// Commits new offsets for a group that has no members.
     ///
     /// # Errors
-    /// The group has members, or its coordinator does not answer.
+    /// Fails if the group has active members, or its coordinator does not respond.
     pub async fn reset(&self, group: &str, changes: &[Change]) -> Result<()> {
         if self.find_share_group(group).await?.is_some() {
             return self.reset_share_group(group, changes).await;
@@ -126,7 +126,7 @@ impl Cluster {
             let name = StrBytes::from_string(name.to_owned());
             OffsetCommitRequestTopic::default().with_name(name.into()).with_partitions(partitions)
         });
-        // Kafka's tools say the same: no member, no generation.
+        // Commit without a member id or generation, as Kafka's tools do.
         let request = OffsetCommitRequest::default()
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
             .with_generation_id_or_member_epoch(-1)

@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): their members, where they stand, what is in flight, and what they have given up.
+//! Describes and resets share groups (KIP-932): members, start offsets, in-flight records and dead letters.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,72 +17,74 @@ use serde::{Deserialize, Serialize};
 use super::{Change, GroupDetails, Member, Owned, Progress};
 use crate::{Cluster, Error, Place, Query, Record, Resource, Result, Topics};
 
-/// What Kafka calls this kind of group.
+/// The group type of share groups.
 pub(super) const SHARE: &str = "share";
-/// The setting of a group by which each broker of Milena tells what it has in flight.
+/// The read-only group config in which each Milena broker reports its in-flight records.
 const IN_FLIGHT_SETTING: &str = "milena.share.partitions";
 const DEAD_LETTER_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
-/// So many of a dead-letter topic's newest records are looked through: other groups may write there, too.
+/// Number of records to search at the end of a dead-letter topic, which other groups may also write to.
 const SEARCHED_DEAD_LETTERS: usize = 200;
-/// So many of a group's own are shown.
+/// Maximum number of dead letters returned for a group.
 const SHOWN_DEAD_LETTERS: usize = 10;
 
-/// Neighbouring records of a share group that have been delivered, and that the group is not past yet.
+/// A range of delivered records at or after a share group's start offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InFlight {
-    /// The offset of the first.
+    /// The first offset.
     pub first: i64,
-    /// The offset of the last.
+    /// The last offset, inclusive.
     pub last: i64,
-    /// `acquired`, `available` (to be delivered again), `acknowledged`, `archiving` or `archived` (given up).
+    /// The state: `acquired`, `available` (for redelivery), `acknowledged`, `archiving` or `archived` (no
+    /// more deliveries).
     pub state: String,
-    /// How often each has been delivered.
+    /// The delivery count of each record.
     pub deliveries: i16,
-    /// The id of the member that holds them.
+    /// The id of the member that has acquired the records.
     pub member: Option<String>,
 }
 
-/// The newest records that a share group has given up.
+/// The most recent dead letters of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetters {
     /// The group's dead-letter topic.
     pub topic: String,
-    /// The newest first.
+    /// The dead letters, newest first.
     pub newest: Vec<DeadLetter>,
-    /// Why the topic cannot be read.
+    /// The error, if the topic could not be read.
     pub problem: Option<String>,
 }
 
-/// A record of a dead-letter topic (KIP-1191).
+/// A record in a dead-letter topic (KIP-1191).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetter {
-    /// The topic of the record that was given up.
+    /// The topic of the original record.
     pub topic: String,
-    /// Its partition.
+    /// The partition of the original record.
     pub partition: i32,
-    /// Its offset.
+    /// The offset of the original record.
     pub offset: i64,
-    /// How often it was delivered.
+    /// The delivery count.
     pub deliveries: Option<i16>,
-    /// Why it was given up.
+    /// The reason why the record was dead-lettered.
     pub reason: Option<String>,
-    /// When, in milliseconds since 1970.
+    /// The time of the dead letter, in milliseconds since the Unix epoch.
     pub time: Option<i64>,
 }
 
-/// What one broker knows of a share partition.
+/// One broker's view of a share partition.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SharePartition {
     topic: String,
     partition: i32,
-    /// Whether the leader tells: the share coordinator does not know what is acquired.
+    /// Whether this view is from the partition leader. The share coordinator does not know which records are
+    /// acquired.
     live: bool,
     in_flight: Vec<InFlight>,
 }
 
 impl Cluster {
-    /// Those of these groups that are share groups, with their start offsets and lag.
+    /// Describes those of `names` that are share groups, with their start offsets and lag.
     pub(super) async fn share_groups(&self, coordinator: i32, names: &[String]) -> Result<Vec<GroupDetails>> {
         if names.is_empty() {
             return Ok(Vec::new());
@@ -111,14 +113,14 @@ impl Cluster {
         .await
     }
 
-    /// The share group of that name, if it is one.
+    /// Returns the group `name` if it is a share group.
     pub(super) async fn find_share_group(&self, name: &str) -> Result<Option<GroupDetails>> {
         let Some((coordinator, names)) = self.coordinators(&[name.to_owned()]).await?.pop_first() else {
             return Ok(None);
         };
         match self.share_groups(coordinator, &names).await {
             Ok(mut groups) => Ok(groups.pop()),
-            // A user that may not describe a group may still commit its offsets.
+            // A user who may not describe a group may still be allowed to commit its offsets.
             Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => {
                 Ok(None)
             }
@@ -155,14 +157,14 @@ impl Cluster {
         let ends = self.offsets(&topics, Place::Latest, false).await?;
         for progress in found.values_mut().flatten() {
             progress.end = ends.get(&(progress.topic.clone(), progress.partition)).copied();
-            // Before Kafka 4.2 no lag is told.
+            // Kafka before 4.2 does not report lag.
             let ahead = progress.end.zip(progress.committed).map(|(end, start)| (end - start).max(0));
             progress.lag = progress.lag.or(ahead);
         }
         Ok(found)
     }
 
-    /// Adds what share groups among these have in flight, as far as brokers tell, and what they have given up.
+    /// Adds in-flight records, if brokers report them, and dead letters to the share groups in `groups`.
     pub(super) async fn add_deliveries(&self, groups: &mut [GroupDetails]) -> Result<()> {
         let shares = groups.iter().filter(|group| group.kind == SHARE);
         let resources: Vec<Resource> = shares.map(|group| Resource::Group(group.name.clone())).collect();
@@ -183,7 +185,7 @@ impl Cluster {
                 }
             }
         }
-        // Settings take a right of their own.
+        // Describing configs needs a separate ACL, so ignore a failure.
         let mut settings =
             self.settings(&resources, Some(&[DEAD_LETTER_TOPIC_SETTING])).await.unwrap_or_default();
         for group in groups {
@@ -212,10 +214,10 @@ impl Cluster {
         DeadLetters { topic, newest: own.take(SHOWN_DEAD_LETTERS).collect(), problem }
     }
 
-    /// Has a share group without members begin anew at these offsets. It is made if there is no group of that name.
+    /// Sets the start offsets of a share group without members. Creates the group if it does not exist.
     ///
     /// # Errors
-    /// The group has members or is of another kind, or its coordinator does not answer.
+    /// Fails if the group has active members or is not a share group, or its coordinator does not respond.
     pub async fn reset_share_group(&self, group: &str, changes: &[Change]) -> Result<()> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for change in changes {
@@ -234,7 +236,7 @@ impl Cluster {
         self.persist(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
                 let answer = self.ask(coordinator, &request, i16::MAX).await?;
-                // For a group with members there are words here that say what to do.
+                // For a non-empty group, prefer this crate's message, which says what to do.
                 let is_not_empty = answer.error_code == ResponseError::NonEmptyGroup.code();
                 let message = answer.error_message.as_deref().filter(|_| !is_not_empty);
                 Error::check(answer.error_code, message, || format!("group {group}"))?;
@@ -256,7 +258,7 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// None where there is no such share group.
+/// Converts a share group's description. Returns `None` if there is no such share group.
 fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Option<GroupDetails>> {
     let name = group.group_id.to_string();
     let other =
@@ -289,7 +291,8 @@ fn share_group(group: described::DescribedGroup, coordinator: i32) -> Result<Opt
     }))
 }
 
-/// None for a record of another group, or one that no broker wrote.
+/// Parses a dead letter's headers. Returns `None` if the record belongs to another group or was not written
+/// by a broker.
 fn dead_letter(group: &str, record: &Record) -> Option<DeadLetter> {
     let header = |name: &str| {
         let header =

@@ -1,4 +1,4 @@
-//! Streams groups (KIP-1071): which member runs each task, and which have copies of its state.
+//! Describes Streams groups (KIP-1071): their active, standby and warm-up tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,34 +9,34 @@ use serde::Serialize;
 use super::{GroupDetails, Member, Owned};
 use crate::{Cluster, Error, Result, Topic, connection::Connection};
 
-/// What only a Streams group has.
+/// The details that only a Streams group has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StreamsDetails {
-    /// The tasks that members have.
+    /// The assigned tasks.
     pub tasks: Vec<StreamsTask>,
-    /// Topics of its topology that do not exist. No task is assigned until they do.
+    /// Topics in the topology that do not exist. No task is assigned until they do.
     pub missing_topics: Vec<String>,
 }
 
-/// A task, and members by their client ids.
+/// A task and its members, identified by client id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StreamsTask {
-    /// Subtopology and partition, as Kafka Streams writes them: `0_3`.
+    /// The task id: subtopology and partition, such as `0_3`.
     pub id: String,
-    /// The topics that it reads.
+    /// The input topics.
     pub topics: Vec<String>,
-    /// The member that runs it.
+    /// The member that runs the task.
     pub active: Option<String>,
-    /// Members that keep a copy of its state.
+    /// The members that keep a standby copy of the task's state.
     pub standby: Vec<String>,
-    /// Members that copy its state in order to take it over.
+    /// The members that are restoring the task's state in order to take it over.
     pub warmup: Vec<String>,
 }
 
 impl Cluster {
-    /// Those of these groups that are Streams groups.
+    /// Describes those of `names` that are Streams groups.
     pub(super) async fn streams_groups(
         &self,
         connection: &Connection,
@@ -100,7 +100,7 @@ fn details(group: &described::DescribedGroup, coordinator: i32, topics: &[Topic]
             for list in lists {
                 let id = list.subtopology_id.as_str();
                 for partition in &list.partitions {
-                    // Subtopologies are numbers: 10 comes after 9.
+                    // Subtopology ids are numeric strings, so sort by length first to put 10 after 9.
                     let task = tasks.entry((id.len(), id, *partition)).or_insert_with(|| StreamsTask {
                         id: format!("{id}_{partition}"),
                         topics: read_by(id),
@@ -113,7 +113,8 @@ fn details(group: &described::DescribedGroup, coordinator: i32, topics: &[Topic]
         let mut partitions = Vec::new();
         for list in &has.active_tasks {
             for name in read_by(list.subtopology_id.as_str()) {
-                // A subtopology has as many tasks as its widest topic has partitions.
+                // A subtopology has one task per partition of its largest topic, so smaller topics lack some
+                // partitions.
                 let all = topic(&name).map_or(&[][..], |topic| &topic.partitions);
                 let own = all.iter().map(|one| one.partition).filter(|index| list.partitions.contains(index));
                 partitions.push(Owned { partitions: own.collect(), topic: name });

@@ -1,4 +1,5 @@
-//! Whether a group stands still, and why: the judgement alone, from facts that [`super::GroupWatch`] gathers.
+//! Decides whether a group is stalled, and why. This module does no I/O; [`super::GroupWatch`] gathers the
+//! facts.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -6,19 +7,19 @@ use serde::Serialize;
 use super::{Begun, Progress};
 use crate::{Record, Transaction, units};
 
-/// So many characters of a key or value are in a preview.
+/// Maximum number of characters of a key or value in a preview.
 const PREVIEW_CHARS: usize = 200;
 
-/// The beginning of a record.
+/// A record with its key and value truncated for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RecordPreview {
-    /// Its offset: behind the committed one where markers of transactions or compaction leave a gap.
+    /// The offset. It is greater than the committed offset if transaction markers or compaction left a gap.
     pub offset: i64,
-    /// Its time, in milliseconds since 1970.
+    /// The timestamp, in milliseconds since the Unix epoch.
     pub timestamp: Option<i64>,
-    /// Its key, decoded where it names a schema, and with `\xff` for bytes that are no text.
+    /// The key, decoded if it has a schema. Invalid UTF-8 is shown as `\xff`.
     pub key: Option<String>,
-    /// Its value, likewise.
+    /// The value, in the same form as the key.
     pub value: Option<String>,
 }
 
@@ -37,38 +38,38 @@ impl RecordPreview {
     }
 }
 
-/// What waits for a group in a partition.
+/// The next record that a lagging group has to consume in a partition, and how long it has waited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Waiting {
-    /// The next record; none where it cannot be read, as without the right to.
+    /// The record, or `None` if it cannot be read, for example because of ACLs.
     pub record: Option<RecordPreview>,
-    /// The lag in time: the age of that record, in milliseconds.
+    /// The time lag, which is the age of the record, in milliseconds.
     pub behind_ms: Option<i64>,
-    /// Since when the group is known to stand at it, in milliseconds since 1970.
+    /// The time since which the group is known to be at this record, in milliseconds since the Unix epoch.
     pub since: Option<i64>,
-    /// Whether that is for too long.
+    /// Whether the group is stalled, which means that the record has waited longer than the threshold.
     pub stands_still: bool,
-    /// Whether an open transaction holds the record back: to skip it would not help.
+    /// Whether an open transaction blocks the record. Skipping the record does not help in that case.
     pub in_transaction: bool,
-    /// Why the group does not go on, as far as that can be known.
+    /// The reason why the group is not advancing, if known.
     pub reason: Option<String>,
 }
 
-/// What is known of a partition in which a group lags.
+/// The observations about one partition in which a group lags.
 #[derive(Clone, Default)]
 pub(super) struct LagFacts<'a> {
     pub record: Option<RecordPreview>,
-    /// When the group first committed its offset, where the coordinator tells.
+    /// The time when the group first committed this offset, if the coordinator reports it.
     pub reached: Option<i64>,
-    /// When an earlier look first found it lagging at this offset.
+    /// The time when an earlier poll first saw the group lagging at this offset.
     pub first_seen: Option<i64>,
-    /// Whether an earlier look found it at another offset.
+    /// Whether an earlier poll saw the group at a different offset.
     pub has_moved: bool,
     pub has_reader: bool,
     pub is_rebalancing: bool,
     pub in_transaction: bool,
-    /// The oldest open transaction in the partition, where the user may see it.
+    /// The oldest open transaction in the partition, if the user may describe it.
     pub transaction: Option<&'a Transaction>,
 }
 
@@ -76,11 +77,12 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> Waiting {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // A group that had read all waits only since the record came. A time in the future says nothing of when that was.
+        // A group that had caught up has waited only since the record arrived. A future timestamp does not
+        // tell when that was.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;
-        // Consumers that pick their own partitions are no members, and yet their offsets move.
+        // Consumers with manual assignment are not members, but their offsets still advance.
         let waits_since = if is_unread && !self.has_moved { came.or(since) } else { since };
         let stands_still = waits_since.is_some_and(|time| age(time) >= still_after_ms);
         let mut reasons = Vec::new();
@@ -90,11 +92,13 @@ impl LagFacts<'_> {
         }));
         if !self.has_reader {
             reasons.push(
-                if is_unread { "nobody reads this partition" } else { "the group is rebalancing" }.to_owned(),
+                if is_unread { "no consumer is assigned" } else { "the group is rebalancing" }.to_owned(),
             );
         }
         if reasons.is_empty() && stands_still {
-            reasons.extend(since.map(|since| format!("the same record for {}", units::duration(age(since)))));
+            reasons.extend(
+                since.map(|since| format!("stuck on the same record for {}", units::duration(age(since)))),
+            );
         }
         Waiting {
             behind_ms: written.map(age),
@@ -107,25 +111,25 @@ impl LagFacts<'_> {
     }
 }
 
-/// How a group stands in several partitions together.
+/// A group's lag, summarized over several partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Standing {
-    /// Its lag in records, where it has begun.
+    /// The total lag in offsets, over the partitions with a committed offset.
     pub lag: Option<i64>,
-    /// In how many partitions it has.
+    /// The number of partitions with and without a committed offset.
     #[serde(flatten)]
     pub begun: Begun,
-    /// Its largest lag in time, in milliseconds.
+    /// The largest time lag, in milliseconds.
     pub behind_ms: Option<i64>,
-    /// Whether it stands still in any partition.
+    /// Whether the group is stalled in any partition.
     pub stands_still: bool,
-    /// The partition that is worst off, and why: `partition 3 of orders: nobody reads this partition`.
+    /// The worst partition and its reason, such as `partition 3 of orders: no consumer is assigned`.
     pub reason: Option<String>,
 }
 
 impl Standing {
-    /// Of these partitions.
+    /// Summarizes these partitions.
     #[must_use]
     pub fn of(all: &[Progress]) -> Standing {
         let waiting = || all.iter().filter_map(|progress| progress.waiting.as_ref());
@@ -143,7 +147,7 @@ impl Standing {
 }
 
 impl Progress {
-    /// The partitions in which a record waits: first those that stand still, then by their lag in time.
+    /// Returns the partitions with a pending record: stalled partitions first, then by descending time lag.
     #[must_use]
     pub fn worst_first(all: &[Progress]) -> Vec<(&Progress, &Waiting)> {
         let mut waiting: Vec<_> = all.iter().filter_map(|at| Some((at, at.waiting.as_ref()?))).collect();
@@ -158,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_stands_still_when_one_record_waits_for_long() {
+    fn group_is_stalled_when_a_record_waits_too_long() {
         let minute = |number: i64| Some(number * 60_000);
         let facts = |written, reached| LagFacts {
             record: Some(RecordPreview { offset: 7, timestamp: minute(written), key: None, value: None }),
@@ -166,15 +170,15 @@ mod tests {
             has_reader: true,
             ..LagFacts::default()
         };
-        let (stuck, nobody) = (Some("the same record for 10m"), Some("nobody reads this partition"));
+        let (stuck, nobody) = (Some("stuck on the same record for 10m"), Some("no consumer is assigned"));
         let unread = LagFacts { has_reader: false, ..facts(0, 60) };
         for (case, facts, still, reason) in [
             ("stuck", facts(0, 50), true, stuck),
             ("works through old records", facts(0, 60), false, None),
             ("was idle until now", facts(60, 0), false, None),
-            ("first look at Kafka", LagFacts { reached: None, ..facts(0, 0) }, false, None),
+            ("first poll of Apache Kafka", LagFacts { reached: None, ..facts(0, 0) }, false, None),
             (
-                "later look at Kafka",
+                "later poll of Apache Kafka",
                 LagFacts { reached: None, first_seen: minute(50), ..facts(0, 0) },
                 true,
                 stuck,

@@ -1,4 +1,4 @@
-//! Finds the records at which groups stand, and since when they do.
+//! Finds the next unconsumed record of lagging groups, and tracks how long it has waited.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -8,23 +8,25 @@ use std::{
 use super::{GroupDetails, Progress, RecordPreview, waiting::LagFacts};
 use crate::{Cluster, Place, Record, Resource, Result, Span, Topic, Transaction, schemas::Decoder};
 
-/// The setting of a group by which Milena tells when the group got to each of its offsets.
+/// The read-only group config in which Milena reports when the group reached each committed offset.
 const OFFSETS_REACHED_SETTING: &str = "milena.offsets.reached";
-/// What a look has found is kept so long: a page that stays open is not to fetch the same record every two seconds.
+/// Cache lifetime of poll results, so that an open web console does not fetch the same record every 2
+/// seconds.
 const REMEMBER_MS: i64 = 60_000;
 
 /// Topic, partition and committed offset.
 type CommittedAt = (String, i32, i64);
 
-/// Looks at groups, once or again and again.
+/// Detects stalled groups, from a single poll or from repeated polls.
 pub struct GroupWatch {
     still_after_ms: i64,
-    /// By group, topic and partition.
+    /// The last observation, keyed by group, topic and partition.
     sightings: HashMap<(String, String, i32), Sighting>,
     next_records: HashMap<CommittedAt, NextRecord>,
 }
 
-/// Where earlier looks found a group: Apache Kafka does not tell since when it is there.
+/// The offset at which earlier polls saw a group. Needed because Apache Kafka does not report when a group
+/// reached it.
 #[derive(Clone, Copy)]
 struct Sighting {
     offset: i64,
@@ -33,10 +35,10 @@ struct Sighting {
     has_moved: bool,
 }
 
-/// The record that follows a committed offset.
+/// The first record at or after a committed offset.
 struct NextRecord {
     topic_id: Option<String>,
-    /// None where it cannot be read.
+    /// `None` if the record cannot be read.
     record: Option<RecordPreview>,
     in_transaction: bool,
     read_at: i64,
@@ -49,26 +51,27 @@ impl Default for GroupWatch {
 }
 
 impl GroupWatch {
-    /// A group stands still once a record has waited so long: consumers commit, and restart, in less.
+    /// The default stall threshold, in milliseconds. Consumers normally commit, and even restart, in less
+    /// time.
     pub const STILL_AFTER_MS: i64 = 60_000;
 
-    /// One for which a group stands still after so many milliseconds.
+    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds.
     #[must_use]
     pub fn new(still_after_ms: i64) -> GroupWatch {
         GroupWatch { still_after_ms, sightings: HashMap::new(), next_records: HashMap::new() }
     }
 
-    /// Fills in [`Progress::waiting`] wherever these groups lag.
+    /// Fills in [`Progress::waiting`] for every partition in which these groups lag.
     ///
     /// # Errors
-    /// A leader does not tell its offsets.
+    /// Fails if a leader does not return its offsets.
     pub async fn explain(&mut self, cluster: &Cluster, groups: &mut [GroupDetails]) -> Result<()> {
         let places: BTreeSet<CommittedAt> =
             groups.iter().flat_map(|group| &group.progress).filter_map(lagging_at).collect();
         self.find_next_records(cluster, places).await?;
         let reached = offsets_reached(cluster, groups).await;
         let is_held = self.next_records.values().any(|next| next.in_transaction);
-        // A user that may not see transactions still learns that one is open.
+        // A user who may not describe transactions still learns that one is open.
         let transactions =
             if is_held { cluster.open_transactions().await.unwrap_or_default() } else { Vec::new() };
         let now = now_ms();
@@ -76,7 +79,7 @@ impl GroupWatch {
         for group in groups {
             for progress in &mut group.progress {
                 let Some(place) = lagging_at(progress) else { continue };
-                // Without one the lag is markers of transactions alone.
+                // Without a next record, the lag consists only of transaction markers.
                 let Some(next) = self.next_records.get(&place) else { continue };
                 let (record, in_transaction) = (next.record.clone(), next.in_transaction);
                 let seen = self.note_sighting(&group.name, &place, now);
@@ -131,7 +134,8 @@ impl GroupWatch {
         }
         topics.retain(|topic| by_topic.contains_key(&topic.name));
         let firsts = cluster.offsets(&topics, Place::Earliest, false).await?;
-        // Ends before stable ends: a record that is written between both is not to look like an open transaction.
+        // Fetch end offsets before last stable offsets, so that a record written in between does not look
+        // like an open transaction.
         let ends = cluster.offsets(&topics, Place::Latest, false).await?;
         let stable_ends = cluster.offsets(&topics, Place::Latest, true).await?;
         for topic in &topics {
@@ -146,14 +150,15 @@ impl GroupWatch {
         Ok(())
     }
 
-    /// Looks among committed records, and where there is none, behind the beginning of an open transaction.
+    /// Finds the next record of each partition: first among committed records, then from the last stable
+    /// offset on.
     async fn read_next_records(&mut self, cluster: &Cluster, topic: &Topic, mut left: Vec<Unread>) {
         let mut decoder = Decoder::new(cluster, &topic.name);
         for is_stable in [true, false] {
             let spans: Vec<Span> = left.iter().map(|unread| unread.part(is_stable)).collect();
             let mut found = HashMap::new();
             let mut has_failed = false;
-            // Once more where schemas had to be asked for: the records themselves are too large to be kept.
+            // Fetch a second time if schemas were missing, because the records are too large to keep.
             for is_first in [true, false] {
                 let keep = |span: Span, record: &Record| {
                     let readable = decoder.decode_known(record).readable();
@@ -173,7 +178,7 @@ impl GroupWatch {
                 if span.from >= span.to || (record.is_none() && !has_failed) {
                     return true;
                 }
-                // A group that is past the beginning of an open transaction does not wait for its end.
+                // A group that is past the start of an open transaction is not waiting for it to end.
                 let in_transaction = !is_stable && unread.committed <= unread.stable_end;
                 let next =
                     NextRecord { topic_id: topic.id.clone(), record, in_transaction, read_at: now_ms() };
@@ -184,16 +189,17 @@ impl GroupWatch {
     }
 }
 
-/// What a group has before it in a partition.
+/// The offset range that a group has not consumed in a partition.
 struct Unread {
     committed: i64,
     span: Span,
-    /// Where the oldest open transaction begins, else the end.
+    /// The last stable offset.
     stable_end: i64,
 }
 
 impl Unread {
-    /// The part before the stable end, or that from there on.
+    /// Returns the range before the last stable offset if `is_stable` is true, otherwise the range from it
+    /// on.
     fn part(&self, is_stable: bool) -> Span {
         match is_stable {
             true => Span { to: self.stable_end, ..self.span },
@@ -207,7 +213,7 @@ fn lagging_at(progress: &Progress) -> Option<CommittedAt> {
     Some((progress.topic.clone(), progress.partition, committed))
 }
 
-/// When each group that lags got to its offsets, as far as coordinators tell.
+/// Returns when each lagging group reached its committed offsets, if its coordinator reports that.
 async fn offsets_reached(cluster: &Cluster, groups: &[GroupDetails]) -> HashMap<(String, CommittedAt), i64> {
     let mut by_coordinator: BTreeMap<i32, Vec<Resource>> = BTreeMap::new();
     for group in groups.iter().filter(|group| group.lag() > Some(0)) {

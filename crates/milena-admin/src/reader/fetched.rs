@@ -1,4 +1,4 @@
-//! The records in what a leader answers for one partition.
+//! Decodes the records of one partition in a fetch response.
 
 use std::collections::HashSet;
 
@@ -7,10 +7,10 @@ use milena_records::{Batch, LOG_OVERHEAD, MAGIC_V2, RecordsError, entry_len, mag
 
 use crate::Record;
 
-/// A batch is decompressed to at most so much.
+/// Maximum decompressed size of a batch, in bytes.
 const MAX_BATCH: usize = 256 << 20;
 
-/// Adds the records from offset `next` on and below `end`. The answer is the offset at which to go on.
+/// Appends the records from offset `next` up to `end`, exclusive. Returns the next offset to fetch.
 pub fn records(
     data: &PartitionData,
     mut next: i64,
@@ -22,7 +22,7 @@ pub fn records(
     if committed {
         let told = data.aborted_transactions.iter().flatten();
         aborted.extend(told.map(|transaction| (transaction.first_offset, transaction.producer_id.0)));
-        // The first one is taken off the end.
+        // Sort in descending order, so that `pop` returns the earliest transaction.
         aborted.sort_unstable_by(|one, other| other.cmp(one));
     }
     let mut aborting = HashSet::new();
@@ -39,7 +39,7 @@ pub fn records(
             aborting.insert(producer);
         }
         if header.is_control() {
-            // The marker of its end.
+            // The marker ends the producer's transaction.
             aborting.remove(&header.producer_id);
         } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
             batch.verify_crc()?;
@@ -57,7 +57,7 @@ pub fn records(
 
 type EntryAndRest<'a> = (&'a [u8], &'a [u8]);
 
-/// The next whole entry and what follows it. The last one of an answer may be cut short.
+/// Splits off the next complete log entry. The last entry of a response can be truncated.
 fn next_entry(bytes: &[u8]) -> Result<Option<EntryAndRest<'_>>, RecordsError> {
     if bytes.len() <= LOG_OVERHEAD {
         return Ok(None);
@@ -69,7 +69,8 @@ fn next_entry(bytes: &[u8]) -> Result<Option<EntryAndRest<'_>>, RecordsError> {
     }
 }
 
-/// What Kafka before 0.11 wrote, which newer brokers hand out as it is: one message, or a wrapper of several.
+/// Decodes a message or wrapper message in the format of Kafka before 0.11, which newer brokers return
+/// unconverted.
 fn old_messages(
     partition: i32,
     entry: &[u8],
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn records_from_an_offset_up_to_another() {
+    fn returns_only_the_requested_offset_range() {
         let zstd = batch(3, -1, &["d", "e"]).compression(Compression::Zstd);
         let data = answer(vec![batch(0, -1, &["a", "b", "c"]), zstd]);
         assert_eq!(values(&data, 1, None, true), ("b c d e".to_owned(), 5));
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_transactions_are_left_out_where_wanted() {
+    fn read_committed_skips_aborted_transactions() {
         let aborted = |first, producer: i64| {
             AbortedTransaction::default().with_first_offset(first).with_producer_id(producer.into())
         };
@@ -161,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_much(bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0..100_usize) {
+        fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0..100_usize) {
             let whole = batch(0, -1, &["a", "b"]).build().unwrap();
             let mixed: Vec<u8> = whole.iter().copied().take(cut).chain(bytes).collect();
             let data = PartitionData::default().with_records(Some(mixed.into()));

@@ -1,5 +1,5 @@
-//! Records of all partitions in the order of time. Of each partition some are in memory: no more is asked for before they are handed
-//! out.
+//! Merges partitions in timestamp order. To bound memory, a partition is fetched only when its buffer is
+//! empty.
 
 use std::{
     cmp::Reverse,
@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use super::Reader;
 use crate::{Record, Result};
 
-/// Reads several topics, which have an end, the oldest record first.
+/// Reads several topics up to their end offsets, oldest record first.
 pub struct InOrder(Vec<TopicQueues>);
 
 struct TopicQueues {
@@ -22,32 +22,32 @@ struct TopicQueues {
 #[derive(Default)]
 struct PartitionQueue {
     records: VecDeque<Record>,
-    /// The latest time of those handed out: a later record may have an earlier one, and stays behind them.
+    /// The highest timestamp returned so far. A later record with a lower timestamp is ordered by this one.
     latest: Option<i64>,
 }
 
 impl InOrder {
-    /// Of these readers, none of which follows.
+    /// Merges `readers`, none of which may be following.
     #[must_use]
     pub fn new(readers: Vec<Reader>) -> InOrder {
         let topic = |reader| TopicQueues { reader, partitions: BTreeMap::new() };
         InOrder(readers.into_iter().map(topic).collect())
     }
 
-    /// Once all is read: gives up its readers, which go on with the records that come.
+    /// Returns the readers, switched to following new records. Call this after all records were read.
     pub fn take_followers(&mut self) -> Vec<Reader> {
         self.0.iter_mut().for_each(|topic| topic.reader.follow());
         self.0.drain(..).map(|topic| topic.reader).collect()
     }
 
-    /// The next records, each with the place of its reader; none where all is read. It may be dropped while it waits, and called
-    /// again.
+    /// Returns the next records, each with the index of its reader, or `None` at the end. This method is
+    /// cancel safe.
     ///
     /// # Errors
-    /// As [`Reader::next`].
+    /// See [`Reader::next`].
     pub async fn next(&mut self) -> Result<Option<Vec<(usize, Record)>>> {
         try_join_all(self.0.iter_mut().map(TopicQueues::fill)).await?;
-        // The first record of each partition that has one: its time, the topic's place and the partition.
+        // A min-heap with the head of each nonempty partition: timestamp, topic index and partition.
         let mut first = BinaryHeap::new();
         for (place, topic) in self.0.iter().enumerate() {
             let times = topic.partitions.iter().filter_map(|(number, it)| Some((it.time()?, place, *number)));
@@ -61,7 +61,7 @@ impl InOrder {
             records.extend(partition.records.pop_front().map(|record| (place, record)));
             match partition.time() {
                 Some(time) => first.push(Reverse((time, place, number))),
-                // What comes next there may be older than all others.
+                // This partition's next record may be older than all buffered ones, so fetch it first.
                 None if topic.reader.has_more(number) => break,
                 None => {}
             }
@@ -71,7 +71,7 @@ impl InOrder {
 }
 
 impl TopicQueues {
-    /// Reads until every partition has a record here, or has ended.
+    /// Fetches until every partition has a buffered record or has reached its end.
     async fn fill(&mut self) -> Result<()> {
         loop {
             let full = self.partitions.iter().filter(|(_, it)| !it.records.is_empty());
@@ -87,7 +87,7 @@ impl TopicQueues {
 }
 
 impl PartitionQueue {
-    /// The time at which its first record here stands; none where there is no record.
+    /// Returns the sort key of the first buffered record, or `None` if the buffer is empty.
     fn time(&self) -> Option<Option<i64>> {
         self.records.front().map(|record| self.latest.max(record.timestamp))
     }

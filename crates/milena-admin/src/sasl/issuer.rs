@@ -1,4 +1,4 @@
-//! A token from an issuer of OAuth 2, for a client's id and secret (RFC 6749, section 4.4).
+//! Requests OAuth 2 tokens with the client credentials grant (RFC 6749, section 4.4).
 
 use std::io::ErrorKind;
 
@@ -8,13 +8,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{Dial as _, Tcp, config::Issuer, host_and_port, tls::Encryption};
 
-/// Longest answer that is read, in bytes.
+/// Maximum response size, in bytes.
 const MAX_ANSWER_BYTES: u64 = 1 << 20;
 
-/// Asks for a new token. Each connection to a broker has its own, so none begins with one that is about to end.
+/// Requests a new token. Each broker connection gets its own, so that none starts with a token that is about
+/// to expire.
 pub async fn request_token(issuer: &Issuer) -> Result<String, String> {
     let answer = exchange(issuer).await.and_then(|answer| read_token(&answer));
-    answer.map_err(|why| format!("the issuer {} gives no token: {why}", issuer.endpoint))
+    answer.map_err(|why| format!("cannot get a token from {}: {why}", issuer.endpoint))
 }
 
 async fn exchange(issuer: &Issuer) -> Result<Vec<u8>, String> {
@@ -28,7 +29,8 @@ async fn exchange(issuer: &Issuer) -> Result<Vec<u8>, String> {
     stream.flush().await.map_err(|error| error.to_string())?;
     let mut answer = Vec::new();
     match stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await {
-        // Many servers end without TLS's own goodbye. An answer that was cut is no JSON.
+        // Many servers close without a TLS `close_notify`. That is safe, because a truncated response is not
+        // valid JSON.
         Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error.to_string()),
         _ => Ok(answer),
     }
@@ -50,9 +52,9 @@ fn request(issuer: &Issuer) -> String {
     )
 }
 
-/// The token in a whole answer of HTTP.
+/// Extracts the access token from a complete HTTP response.
 fn read_token(answer: &[u8]) -> Result<String, String> {
-    let (head, body) = split_at_text(answer, b"\r\n\r\n").ok_or("its answer is no HTTP")?;
+    let (head, body) = split_at_text(answer, b"\r\n\r\n").ok_or("the response is not valid HTTP")?;
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let is_chunked =
         head.lines().any(|line| line.starts_with("transfer-encoding:") && line.contains("chunked"));
@@ -61,7 +63,7 @@ fn read_token(answer: &[u8]) -> Result<String, String> {
     let field = |name| told.get(name).and_then(Value::as_str);
     match (head.split(' ').nth(1).unwrap_or_default(), field("access_token")) {
         ("200", Some(token)) => Ok(token.to_owned()),
-        ("200", None) => Err("its answer has no access_token".to_owned()),
+        ("200", None) => Err("the response has no access_token".to_owned()),
         (status, _) => {
             let reasons = ["error", "error_description"].into_iter().filter_map(field);
             Err(reasons.fold(format!("status {status}"), |all, reason| format!("{all}, {reason}")))
@@ -97,7 +99,7 @@ mod tests {
     use crate::{Config, Properties, sasl::Proof};
 
     #[tokio::test]
-    async fn a_client_logs_in_with_the_token_that_its_secret_gets() {
+    async fn client_credentials_token_is_sent_to_the_broker() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = server.local_addr().unwrap();
         let issuer = tokio::spawn(async move {
@@ -124,14 +126,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_the_issuers_reason() {
+    fn error_includes_the_oauth_error_code() {
         let refused = read_token(b"HTTP/1.1 401 Unauthorized\r\n\r\n{\"error\": \"invalid_client\"}");
         assert_eq!(refused.unwrap_err(), "status 401, invalid_client");
     }
 
     proptest! {
         #[test]
-        fn no_answer_is_too_much(body in "[0-9a-f;\r\n{}\"]*") {
+        fn malformed_response_is_an_error(body in "[0-9a-f;\r\n{}\"]*") {
             let answer = ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", &body].concat();
             prop_assert!(read_token(answer.as_bytes()).is_err());
         }

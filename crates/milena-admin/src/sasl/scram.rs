@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802) without channel binding, as Kafka has it.
+//! The SCRAM client (RFC 5802). Like Kafka, it does not use channel binding.
 
 use std::num::NonZeroU32;
 
@@ -9,15 +9,15 @@ use ring::{
     rand::{SecureRandom as _, SystemRandom},
 };
 
-/// More iterations would let a broker hold the client's processor.
+/// Maximum iteration count, so that a broker cannot tie up the client's CPU.
 const MAX_ITERATIONS: u32 = 1 << 20;
 
-/// One exchange.
+/// The state of one SCRAM exchange.
 pub struct Scram {
     hash: Hash,
     password: String,
     nonce: String,
-    /// `n=USER,r=NONCE`
+    /// The bare client-first message, `n=USER,r=NONCE`.
     first: String,
     state: State,
 }
@@ -25,7 +25,7 @@ pub struct Scram {
 enum State {
     First,
     Final,
-    /// What the broker has to sign to prove that it knows the password, too.
+    /// Waiting for this server signature, which proves that the broker has the credential.
     Verify(Vec<u8>),
     Done,
 }
@@ -48,11 +48,11 @@ fn hash(sha512: bool) -> Hash {
 
 fn random() -> Result<[u8; 24], String> {
     let mut random = [0; 24];
-    SystemRandom::new().fill(&mut random).map_err(|_| "no random numbers are to be had".to_owned())?;
+    SystemRandom::new().fill(&mut random).map_err(|_| "the random number generator failed".to_owned())?;
     Ok(random)
 }
 
-/// A new salt, and the password as it is kept with it.
+/// Returns a new random salt and the salted password.
 pub fn salted(password: &str, sha512: bool, iterations: NonZeroU32) -> Result<(Vec<u8>, Vec<u8>), String> {
     let salt = random()?;
     Ok((salt.to_vec(), hash(sha512).salt(password, &salt, iterations)))
@@ -67,7 +67,7 @@ impl Hash {
 }
 
 impl Scram {
-    /// Begins an exchange.
+    /// Starts an exchange.
     pub fn new(username: &str, password: &str, sha512: bool) -> Result<Scram, String> {
         Ok(Scram::with_nonce(username, password, hash(sha512), STANDARD.encode(random()?)))
     }
@@ -81,7 +81,7 @@ impl Scram {
     /// See [`super::Proof::next`].
     pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
         let answer =
-            str::from_utf8(answer).map_err(|_| "the broker's SCRAM message is no text".to_owned())?;
+            str::from_utf8(answer).map_err(|_| "the broker's SCRAM message is not valid UTF-8".to_owned())?;
         match &self.state {
             State::First => {
                 self.state = State::Final;
@@ -91,7 +91,7 @@ impl Scram {
             State::Verify(expected) => {
                 let signature = attribute(answer, 'v').and_then(|text| STANDARD.decode(text).ok());
                 if signature.as_ref() != Some(expected) {
-                    return Err("the broker does not know the password itself".to_owned());
+                    return Err("the broker's SCRAM signature is invalid".to_owned());
                 }
                 self.state = State::Done;
                 Ok(None)
@@ -100,9 +100,9 @@ impl Scram {
         }
     }
 
-    /// Answers the broker's challenge: `r=NONCE,s=SALT,i=ITERATIONS`.
+    /// Returns the client-final message for the broker's challenge, `r=NONCE,s=SALT,i=ITERATIONS`.
     fn prove(&mut self, challenge: &str) -> Result<Bytes, String> {
-        let wrong = || "the broker's SCRAM challenge makes no sense".to_owned();
+        let wrong = || "the broker's SCRAM challenge is invalid".to_owned();
         let nonce = attribute(challenge, 'r').filter(|nonce| nonce.starts_with(&self.nonce));
         let nonce = nonce.ok_or_else(wrong)?;
         let salt = attribute(challenge, 's').and_then(|salt| STANDARD.decode(salt).ok()).ok_or_else(wrong)?;
@@ -130,7 +130,7 @@ impl Scram {
     }
 }
 
-/// The value of an attribute of a message: `r=…,s=…`.
+/// Returns the value of an attribute in a message such as `r=…,s=…`.
 fn attribute(message: &str, name: char) -> Option<&str> {
     message.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
 }
@@ -141,7 +141,7 @@ mod tests {
 
     /// The exchange in RFC 7677, section 3.
     #[test]
-    fn the_example_of_the_standard() {
+    fn matches_rfc_7677_example() {
         let mut scram = Scram::with_nonce("user", "pencil", SHA256, "rOprNGfwEbeRWgbNEkqO".to_owned());
         assert_eq!(scram.next(b"").unwrap().unwrap(), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let challenge =
@@ -150,12 +150,12 @@ mod tests {
             scram.next(challenge).unwrap().unwrap(),
             "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
         );
-        assert!(scram.next(b"v=AAAA").is_err(), "a broker that only pretends");
+        assert!(scram.next(b"v=AAAA").is_err(), "a wrong server signature");
         assert_eq!(scram.next(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=").unwrap(), None);
     }
 
     #[test]
-    fn a_challenge_that_makes_no_sense_is_refused() {
+    fn invalid_challenge_is_rejected() {
         for challenge in [
             "",
             "r=other,s=AAAA,i=4096",

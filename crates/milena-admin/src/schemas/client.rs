@@ -1,4 +1,4 @@
-//! HTTP to a registry: connections, logins, and its refusals.
+//! The registry's HTTP client: connections, authentication, retries and error responses.
 
 use std::{
     fmt::Write as _,
@@ -29,16 +29,16 @@ use crate::{
 };
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-/// Longest answer that is read, in bytes.
+/// Maximum response size, in bytes.
 const MAX_REGISTRY_ANSWER: usize = 32 << 20;
-/// So long a registry that fails is asked again: it may be electing its writer.
+/// Total time for which server errors are retried, because the registry may be electing a leader.
 const REGISTRY_PATIENCE: Duration = Duration::from_secs(10);
 const REGISTRY_RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
     .with_max_delay(Duration::from_millis(500))
     .without_max_times();
 
-/// A registry that can be asked. Copies share their connections.
+/// A schema registry client. Clones share their connections.
 #[derive(Clone)]
 pub struct Registry(Arc<RegistryState>);
 
@@ -47,7 +47,7 @@ struct RegistryState {
     dial: Arc<dyn Dial>,
     encryption: Option<Encryption>,
     config: Config,
-    /// The place among the URLs of the one that answered last.
+    /// The index of the URL that last accepted a connection.
     preferred: AtomicUsize,
     idle: Mutex<Vec<HttpConnection>>,
     is_lost: AtomicBool,
@@ -60,10 +60,10 @@ struct HttpConnection {
 }
 
 impl Registry {
-    /// The registry that `schema.registry.url` names, if it names one. Nothing is asked yet.
+    /// Creates a client for `schema.registry.url`, or returns `None` if it is not set. Does not connect yet.
     ///
     /// # Errors
-    /// [`Error::Setting`] for settings that make no sense.
+    /// Returns [`Error::Setting`] if the registry properties are invalid.
     pub fn named_by(config: &Config) -> Result<Option<Registry>> {
         if !config.names_registry() {
             return Ok(None);
@@ -93,17 +93,17 @@ impl Registry {
         }))
     }
 
-    /// Whether it has once given no answer.
+    /// Returns true if a request has ever failed without a response.
     pub(super) fn is_lost(&self) -> bool {
         self.0.is_lost.load(Ordering::Relaxed)
     }
 
-    /// Reads what is at a route.
+    /// Sends a GET request, and decodes the JSON response.
     pub(super) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
         self.ask(Method::GET, target, None).await
     }
 
-    /// Sends a request, and reads the answer.
+    /// Sends a request, and decodes the JSON response.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -112,7 +112,7 @@ impl Registry {
     ) -> Result<T> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         serde_json::from_slice(&self.persist(method, target, body).await?).map_err(|error| {
-            let what = format!("the answer of {} to {target}", self.name());
+            let what = format!("the response from {} to {target}", self.name());
             Error::Malformed { what, reason: error.to_string() }
         })
     }
@@ -137,7 +137,8 @@ impl Registry {
 
     async fn ask_once(&self, method: &Method, target: &str, body: &Bytes) -> Result<(u16, Bytes)> {
         let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        // The registry may have closed a connection that was idle, and its token may have expired.
+        // Fall back to a new connection, because the registry may have closed the idle one, or its token may
+        // have expired.
         if let Some(connection) = idle
             && let Ok(answer) = self.exchange(connection, method, target, body).await
             && answer.0 != 401
@@ -174,10 +175,10 @@ impl Registry {
         }
         let request = request
             .body(Full::new(body.clone()))
-            .map_err(|error| Error::Setting(format!("no request to a registry can have this: {error}")))?;
+            .map_err(|error| Error::Setting(format!("cannot build the schema registry request: {error}")))?;
         let answer = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_ANSWER)).await;
         let answer = answer
-            .unwrap_or_else(|_| Err("it takes too long".into()))
+            .unwrap_or_else(|_| Err("the request timed out".into()))
             .map(|response| (response.status().as_u16(), response.into_body()))
             .map_err(|error| Error::Lost { address: name_of(url), reason: error_chain(&*error) })?;
         if answer.0 != 401 {
@@ -186,7 +187,7 @@ impl Registry {
         Ok(answer)
     }
 
-    /// A connection to the first URL that answers; else the error of the first.
+    /// Connects to the first URL that accepts. If none does, returns the first error.
     async fn connect(&self) -> Result<HttpConnection> {
         let authorization = match &self.0.settings.login {
             Some(login) => Some(authorization(login).await.map_err(Error::Setting)?),
@@ -209,7 +210,7 @@ impl Registry {
                 }
             }
         }
-        Err(first.unwrap_or_else(|| Error::Setting("schema.registry.url names no registry".to_owned())))
+        Err(first.unwrap_or_else(|| Error::Setting("schema.registry.url is empty".to_owned())))
     }
 
     async fn open(&self, url: &RegistryUrl) -> io::Result<Connection> {
@@ -221,7 +222,7 @@ impl Registry {
         Connection::new(stream).await.map_err(io::Error::other)
     }
 
-    /// What messages call it.
+    /// Returns the registry's name for error messages.
     pub(super) fn name(&self) -> String {
         self.0.settings.urls.get(self.0.preferred.load(Ordering::Relaxed)).map(name_of).unwrap_or_default()
     }
@@ -231,7 +232,7 @@ fn name_of(url: &RegistryUrl) -> String {
     format!("the schema registry at {url}")
 }
 
-/// The value of the header `Authorization`.
+/// Returns the value of the `Authorization` header.
 async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
     let token = match login {
         Sasl::Plain { username, password } | Sasl::Scram { username, password, .. } => {
@@ -249,12 +250,12 @@ fn read_refusal(registry: &str, status: u16, answer: &[u8]) -> Error {
     let told: Value = serde_json::from_slice(answer).unwrap_or_default();
     let message = match told.get("message").and_then(Value::as_str) {
         Some(message) => message.to_owned(),
-        None => format!("status {status} without a reason; is {registry} one?"),
+        None => format!("status {status} without an error message; check the URL of {registry}"),
     };
     Error::Registry { status, code: told.get("error_code").and_then(Value::as_i64), message }
 }
 
-/// A name as one part of a path, or as the value of a parameter.
+/// Percent-encodes a path segment or query value.
 pub(super) fn percent_encoded(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {
@@ -268,10 +269,10 @@ pub(super) fn percent_encoded(name: &str) -> String {
     encoded
 }
 
-/// None in the place of the registry's answer that there is no such thing.
+/// Maps the registry's "not found" errors to `None`.
 pub(super) fn if_found<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
-        // A plain 404 says that the URL leads to something else.
+        // A 404 without a registry error code means that the URL is wrong, so it stays an error.
         Err(Error::Registry { code: Some(40_400..=40_499), .. }) => Ok(None),
         answer => answer.map(Some),
     }

@@ -1,4 +1,4 @@
-//! Keys and values that name a schema, as JSON.
+//! Decodes keys and values with a schema id to JSON.
 
 use std::{
     collections::BTreeMap,
@@ -16,56 +16,58 @@ use uuid::Uuid;
 use super::{Registry, SchemaText, client::if_found};
 use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
-/// Bytes of the schemas' texts that a decoder keeps. Parsed they take some twenty times as much.
+/// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
 const MAX_KEPT_SCHEMA_BYTES: usize = 1 << 20;
-/// After so many ids without a schema no more are asked for: numbers in binary begin with a zero, too.
+/// Number of unknown schema ids after which lookups stop. Binary numbers also start with a zero byte, and
+/// look like ids.
 const MAX_FAILED_IDS: usize = 32;
-/// Schemas that are asked for at a time.
+/// Maximum number of schemas to fetch in one round.
 const MAX_WANTED_SCHEMAS: usize = 256;
-/// After this time what has failed is asked for again.
+/// Time after which failed lookups are retried.
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
-/// A part of a record that may have a schema.
+/// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// Its key.
+    /// The key.
     Key,
-    /// Its value.
+    /// The value.
     Value,
 }
 
-/// How a record names a schema.
+/// A record's reference to a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(untagged)]
 pub enum SchemaId {
-    /// Before its payload.
+    /// A numeric id in the payload's prefix.
     Id(i32),
-    /// In a header.
+    /// A GUID in a header.
     Guid(Uuid),
 }
 
-/// A key or value that was read by its schema.
+/// A key or value that was decoded with its schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decoded {
-    /// On one line.
+    /// The data as one line of JSON.
     pub json: String,
-    /// Which schema.
+    /// The schema's id.
     pub schema: SchemaId,
-    /// Its language: `AVRO`, `JSON` or `PROTOBUF`.
+    /// The schema's format: `AVRO`, `JSON` or `PROTOBUF`.
     pub format: &'static str,
 }
 
-/// A key or value, or why it cannot be read; none where it names no schema, or there is no registry.
+/// A decoded key or value, or the error. `None` if it has no schema id, or there is no registry.
 type Outcome = Option<std::result::Result<Decoded, String>>;
 
-/// A record, and what its schemas make of it. As JSON it is a [`Record`] whose decoded parts stand beside their bytes.
+/// A record with its decoded key and value. It serializes like a [`Record`], with both the JSON and the bytes
+/// of each decoded part.
 pub struct DecodedRecord<'a> {
     record: &'a Record,
     key: Outcome,
     value: Outcome,
 }
 
-/// Reads the records of one topic by their schemas, and keeps these.
+/// Decodes the records of one topic, and caches their schemas.
 pub struct Decoder {
     cluster: Cluster,
     topic: String,
@@ -75,28 +77,28 @@ pub struct Decoder {
     failures: Option<Failures>,
 }
 
-/// What could not be had a moment ago.
+/// Recently failed lookups.
 struct Failures {
     since: Instant,
-    /// Why the registry cannot be asked at all; none within where there is no registry.
+    /// The error if the registry is unavailable, or `Some(None)` if there is no registry.
     registry: Option<Option<Error>>,
     ids: BTreeMap<(Part, SchemaId), Error>,
 }
 
 impl Part {
-    /// `key` or `value`.
+    /// Returns `key` or `value`.
     #[must_use]
     pub fn name(self) -> &'static str {
         if self == Part::Key { "key" } else { "value" }
     }
 
-    /// The subject that serialisers take for it in a topic, unless they are told otherwise.
+    /// Returns the subject that serializers use by default for this part of `topic`.
     #[must_use]
     pub fn subject(self, topic: &str) -> String {
         format!("{topic}-{}", self.name())
     }
 
-    /// The header that names its schema where it has no prefix.
+    /// Returns the name of the header that carries the schema GUID.
     #[must_use]
     pub fn header(self) -> &'static str {
         if self == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER }
@@ -106,13 +108,14 @@ impl Part {
         if self == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
     }
 
-    /// The schema that this part of a record seems to name.
+    /// Returns the schema id that this part of `record` appears to have.
     #[must_use]
     pub fn schema_of(self, record: &Record) -> Option<SchemaId> {
         self.split(self.of(record)?, &record.headers).map(|(id, ..)| id)
     }
 
-    /// The schema, what a header has of the payload, and the rest of it.
+    /// Splits a key or value into its schema id, the Protobuf message indexes from the header (if any), and
+    /// the payload.
     fn split<'a>(self, bytes: &'a [u8], headers: &'a [Header]) -> Option<(SchemaId, &'a [u8], &'a [u8])> {
         let header = headers.iter().rfind(|header| header.key == self.header());
         if let Some((guid, indexes)) = header.and_then(|header| wire::split_guid(header.value.as_ref()?)) {
@@ -123,7 +126,7 @@ impl Part {
 }
 
 impl Decoded {
-    /// What people read and search: JSON, but a text alone without its quotes.
+    /// Returns the text for display and search: the JSON, or a plain string without its quotes.
     #[must_use]
     pub fn text(&self) -> String {
         serde_json::from_str(&self.json).unwrap_or_else(|_| self.json.clone())
@@ -131,7 +134,7 @@ impl Decoded {
 }
 
 impl<'a> DecodedRecord<'a> {
-    /// A record that is left as it is.
+    /// Wraps a record without decoding it.
     #[must_use]
     pub fn raw(record: &'a Record) -> DecodedRecord<'a> {
         DecodedRecord { record, key: None, value: None }
@@ -141,19 +144,19 @@ impl<'a> DecodedRecord<'a> {
         if part == Part::Key { self.key.as_ref() } else { self.value.as_ref() }
     }
 
-    /// A part that was read by its schema.
+    /// Returns `part` if it was decoded.
     #[must_use]
     pub fn decoded(&self, part: Part) -> Option<&Decoded> {
         self.outcome(part)?.as_ref().ok()
     }
 
-    /// Why a part that names a schema was not.
+    /// Returns the error if `part` has a schema id but could not be decoded.
     #[must_use]
     pub fn trouble(&self, part: Part) -> Option<&str> {
         self.outcome(part)?.as_ref().err().map(String::as_str)
     }
 
-    /// The record with text in the place of each decoded part; none where no part is decoded.
+    /// Returns the record with each decoded part replaced by its text, or `None` if no part was decoded.
     #[must_use]
     pub fn readable(&self) -> Option<Record> {
         let text = |part| self.decoded(part).map(|decoded| Bytes::from(decoded.text()));
@@ -182,7 +185,7 @@ impl Serialize for DecodedRecord<'_> {
             let json: &RawValue = serde_json::from_str(&decoded.json).map_err(serde::ser::Error::custom)?;
             map.serialize_entry(part.name(), json)?;
             map.serialize_entry(schema, &decoded.schema)?;
-            // A copy is to have the same bytes, also in a cluster without this schema.
+            // Include the bytes, so that a copy is identical even in a cluster without this schema.
             map.serialize_entry(base64, &BASE64_STANDARD.encode(bytes))?;
         }
         map.serialize_entry("headers", &self.record.headers)?;
@@ -191,7 +194,7 @@ impl Serialize for DecodedRecord<'_> {
 }
 
 impl Decoder {
-    /// For a topic. It asks nothing until a record names a schema.
+    /// Creates a decoder for a topic. It contacts the registry only when a record has a schema id.
     #[must_use]
     pub fn new(cluster: &Cluster, topic: &str) -> Decoder {
         let (cluster, topic) = (cluster.clone(), topic.to_owned());
@@ -205,10 +208,10 @@ impl Decoder {
         }
     }
 
-    /// Reads a record, and asks for its schemas where it has to.
+    /// Decodes a record, and fetches its schemas if needed.
     pub async fn decode<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
         let mut decoded = self.decode_known(record);
-        // Again where the schema of one part has pushed out that of the other.
+        // Try twice, because fetching one part's schema can evict the other's.
         for _ in 0..2 {
             if self.wanted.is_empty() || !self.fetch_wanted().await {
                 break;
@@ -218,13 +221,13 @@ impl Decoder {
         decoded
     }
 
-    /// Reads a record by the schemas that are here, and notes those that are not for [`Decoder::fetch_wanted`].
+    /// Decodes a record with the cached schemas, and queues missing schemas for [`Decoder::fetch_wanted`].
     pub fn decode_known<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
         let mut outcome = |part: Part| self.decode_part(part, part.of(record)?, &record.headers);
         DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
     }
 
-    /// Whether a record has named a schema, and there is no registry that has any.
+    /// Returns true if a record had a schema id, but there is no registry or it is unused.
     #[must_use]
     pub fn lacks_registry(&self) -> bool {
         self.failures.as_ref().is_some_and(|failures| matches!(failures.registry, Some(None)))
@@ -240,10 +243,10 @@ impl Decoder {
                     schema.decode(&[indexes, payload].concat())
                 };
                 json.map(|json| Decoded { json, schema: id, format: schema.format().name() })
-                    .map_err(|error| format!("it does not fit the schema that it names: {error}"))
+                    .map_err(|error| format!("the data does not match its schema: {error}"))
             }
             None => match self.failure_or_want(part, id)? {
-                // Keys are often numbers in binary.
+                // Keys are often binary numbers that only look like they have a schema id.
                 Error::Missing(_) if part == Part::Key => return None,
                 error => Err(error.to_string()),
             },
@@ -251,7 +254,7 @@ impl Decoder {
         Some(decoded)
     }
 
-    /// Why a schema is not here. Where that is not known, it is asked for next.
+    /// Returns the cached failure for a schema. If there is none, queues the schema to be fetched.
     fn failure_or_want(&mut self, part: Part, id: SchemaId) -> Option<Error> {
         self.failures.take_if(|failures| failures.since.elapsed() > FAILURE_MEMORY);
         if let Some(failures) = &self.failures {
@@ -271,7 +274,7 @@ impl Decoder {
         None
     }
 
-    /// Asks for the schemas that records have named. Says whether there were any: then these records read otherwise now.
+    /// Fetches the queued schemas. Returns true if the records that need them should be decoded again.
     pub fn fetch_wanted(&mut self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let wanted = std::mem::take(&mut self.wanted);
@@ -285,7 +288,7 @@ impl Decoder {
                 Ok(None) => failures.registry = Some(None),
                 Err(error) => failures.registry = Some(Some(error)),
             }
-            // From now: the failure itself may have taken longer than it is remembered.
+            // Restart the timer now, because the failed request may have taken longer than `FAILURE_MEMORY`.
             self.failures = Some(Failures { since: Instant::now(), ..failures });
             !self.lacks_registry()
         })

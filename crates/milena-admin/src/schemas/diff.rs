@@ -1,27 +1,28 @@
-//! Two texts side by side, line by line.
+//! A line-based side-by-side diff.
 
 use serde::Serialize;
 
-/// Pairs of lines that are compared at most. Of longer texts all between the first and the last change counts as changed.
+/// Maximum number of line pairs to compare. In longer texts, everything between the first and last change
+/// counts as changed.
 const MAX_COMPARED_PAIRS: usize = 1 << 20;
 
-/// A line of the older text, and the one that stands beside it.
+/// One row of a side-by-side diff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct LinePair<'a> {
-    /// None where a line was added.
+    /// The old line, or `None` if the line was added.
     pub old: Option<&'a str>,
-    /// None where one was taken out.
+    /// The new line, or `None` if the line was removed.
     pub new: Option<&'a str>,
-    /// Whether they differ.
+    /// Whether the lines differ.
     pub changed: bool,
 }
 
-/// JSON's comma comes and goes with the line that follows.
+/// Compares lines, ignoring a trailing comma, which in JSON depends on the next line.
 fn is_same(one: &str, other: &str) -> bool {
     one.trim_end_matches(',') == other.trim_end_matches(',')
 }
 
-/// All lines of both, in their order.
+/// Returns all lines of both texts, aligned in rows.
 #[must_use]
 pub fn side_by_side<'a>(old: &'a str, new: &'a str) -> Vec<LinePair<'a>> {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
@@ -45,7 +46,7 @@ pub fn side_by_side<'a>(old: &'a str, new: &'a str) -> Vec<LinePair<'a>> {
     pairs
 }
 
-/// The places in both of the lines that stay.
+/// Returns the index pairs of the unchanged lines.
 fn same_lines(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
     let head = old.iter().zip(new).take_while(|(one, other)| is_same(one, other)).count();
     let backwards = old.iter().skip(head).rev().zip(new.iter().skip(head).rev());
@@ -59,13 +60,13 @@ fn same_lines(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
     (0..head).zip(0..head).chain(between).chain((old_end..old.len()).zip(new_end..new.len())).collect()
 }
 
-/// The longest common subsequence.
+/// Returns the index pairs of the longest common subsequence.
 fn longest_common(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
     let width = new.len() + 1;
     if old.len().saturating_mul(width) > MAX_COMPARED_PAIRS {
         return Vec::new();
     }
-    // How many lines stay from each pair of places on.
+    // The length of the longest common subsequence for each pair of suffixes.
     let mut lengths = vec![0_u16; (old.len() + 1) * width];
     let at =
         |lengths: &[u16], one: usize, other: usize| lengths.get(one * width + other).copied().unwrap_or(0);
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_line_stands_beside_the_one_that_it_replaces() {
+    fn changed_lines_are_paired() {
         let pairs = side_by_side("a\nb\nc\nd\ne", "a\nB\nc\ne,\nf");
         let changed: Vec<_> = pairs.iter().filter(|it| it.changed).map(|it| (it.old, it.new)).collect();
         assert_eq!(changed, [(Some("b"), Some("B")), (Some("d"), None), (None, Some("f"))]);
@@ -109,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_side_is_its_text(old in "[ab\n]{0,30}", new in "[ab\n]{0,30}") {
+        fn each_side_reproduces_its_input(old in "[ab\n]{0,30}", new in "[ab\n]{0,30}") {
             let pairs = side_by_side(&old, &new);
             prop_assert!(pairs.iter().filter_map(|it| it.old).eq(old.lines()));
             prop_assert!(pairs.iter().filter_map(|it| it.new).eq(new.lines()));

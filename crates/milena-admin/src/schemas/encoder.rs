@@ -1,4 +1,4 @@
-//! JSON as keys and values that name a schema.
+//! Encodes JSON as keys and values in the schema registry wire format.
 
 use bytes::Bytes;
 use milena_schemas::{Format, Schema};
@@ -7,30 +7,30 @@ use serde_json::Value;
 use super::{Part, SubjectVersion};
 use crate::{Cluster, Error, Result};
 
-/// Which schema a part of records is written by.
+/// The schema to encode a key or value with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaChoice {
-    /// The latest of the topic's subject, if it has one.
+    /// The latest version of the topic's subject, if the subject exists.
     OfTopic,
-    /// That version of a subject, or its latest.
+    /// A version of a subject, or its latest version.
     Version(String, Option<i32>),
-    /// The one with this id.
+    /// The schema with this id.
     Id(i32),
 }
 
-/// Writes by one schema.
+/// Encodes data with one schema.
 pub struct Encoder {
     schema: Schema,
     id: i32,
-    /// What messages call the schema.
+    /// The schema's name for error messages.
     name: String,
 }
 
 impl Encoder {
-    /// Asks for the schema. None where the topic's own is wanted, and there is none.
+    /// Fetches the chosen schema. Returns `None` for [`SchemaChoice::OfTopic`] if the topic has no subject.
     ///
     /// # Errors
-    /// The registry cannot be asked, or lacks a schema that is named.
+    /// Fails if the registry is unavailable, or lacks an explicitly chosen schema.
     pub async fn find(
         cluster: &Cluster,
         topic: &str,
@@ -56,7 +56,7 @@ impl Encoder {
         Ok(Some(Encoder { schema, id, name: format!("version {version} of subject {subject}") }))
     }
 
-    /// Whether it is a file of Protobuf, which may have several messages.
+    /// Returns true for a Protobuf schema, which can have several message types.
     #[must_use]
     pub fn is_protobuf(&self) -> bool {
         self.schema.format() == Format::Protobuf
@@ -68,8 +68,8 @@ impl Encoder {
     /// # Errors
     /// Returns the reason if the input does not match the schema.
     pub fn encode(&self, typed: &[u8], message: Option<&str>) -> std::result::Result<Bytes, String> {
-        let refused = |why: &dyn std::fmt::Display| format!("does not fit {}: {why}", self.name);
-        let text = str::from_utf8(typed).map_err(|_| refused(&"it is no text, and so no JSON"))?;
+        let refused = |why: &dyn std::fmt::Display| format!("does not match {}: {why}", self.name);
+        let text = str::from_utf8(typed).map_err(|_| refused(&"the input is not valid UTF-8"))?;
         match self.schema.encode(self.id, text, message) {
             Ok(bytes) => Ok(bytes.into()),
             Err(error) if !self.schema.accepts_unquoted(text) => Err(refused(&error)),

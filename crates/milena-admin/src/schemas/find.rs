@@ -1,4 +1,4 @@
-//! Which registry belongs to a cluster.
+//! Discovers a cluster's schema registry.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,38 +9,40 @@ use crate::{
     config::{RegistrySettings, RegistryUrl},
 };
 
-/// The setting by which a broker of Milena tells of its registry.
+/// The read-only broker config in which Milena describes its built-in registry.
 const SCHEMAS_SETTING: &str = "milena.schemas";
 
-/// What a broker says of the registry that it serves to this client.
+/// A broker's description of the registry that it serves to this client.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ServedRegistry {
     port: u16,
-    /// Whether anybody has written to it.
+    /// Whether anything was ever written to the registry.
     is_used: bool,
     /// Whether the client runs on the broker's machine.
     is_local: bool,
 }
 
 impl Cluster {
-    /// The registry that the settings name, else the cluster's own; none where there is neither.
+    /// Returns the registry in `schema.registry.url`, or else the cluster's built-in registry, or `None` if
+    /// there is neither.
     ///
     /// # Errors
-    /// The settings make no sense, or the cluster has a registry that cannot be reached.
+    /// Fails if the registry properties are invalid, or the built-in registry is unreachable.
     pub async fn registry(&self) -> Result<Option<Registry>> {
         self.find_registry(true).await
     }
 
-    /// Whether the broker that is asked serves a registry to this client.
+    /// Returns true if the connected broker serves a registry to this client.
     pub async fn serves_registry(&self) -> bool {
         matches!(self.served_registry().await, Ok(Some(_)))
     }
 
-    /// Without `even_if_unused` none where the cluster's own is empty: clients that use no schemas need not reach its port.
+    /// Finds the registry. Unless `even_if_unused` is true, ignores an empty built-in registry, so that
+    /// clients without schemas do not need access to its port.
     pub(super) async fn find_registry(&self, even_if_unused: bool) -> Result<Option<Registry>> {
         let mut known = self.registry_slot().lock().await;
-        // Another broker may serve it by now.
+        // After a failure, discover again, because another broker may serve the registry now.
         if known.as_ref().is_none_or(Registry::is_lost) {
             *known = match Registry::named_by(self.config())? {
                 Some(named) => Some(named),
@@ -58,17 +60,17 @@ impl Cluster {
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
         match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_SETTING).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
-            // Milena tells every client.
+            // Milena responds to every client, so this is another broker implementation.
             Err(Error::Refused { .. } | Error::Unsupported { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// The registry at the host of the broker, with the client's login and TLS.
+    /// Connects to the registry on the broker's host, with the client's credentials and TLS config.
     async fn reach_registry(&self, served: &ServedRegistry) -> Result<Registry> {
         let cluster_id = self.metadata(&Topics::None).await?.cluster_id.map(|id| id.to_string());
         let entrance =
-            self.entrance_endpoint().ok_or_else(|| Error::Missing("broker that answers".to_owned()))?;
+            self.entrance_endpoint().ok_or_else(|| Error::Missing("reachable broker".to_owned()))?;
         let config = self.config();
         let registry_at = |host: &str, settings: RegistrySettings| {
             let endpoint = Endpoint { broker: entrance.broker, host: host.to_owned(), port: served.port };
@@ -83,7 +85,7 @@ impl Cluster {
         let anonymous = || RegistrySettings { urls: Vec::new(), login: None, headers: Vec::new() };
         let mut host = entrance.host.as_str();
         if let Err(error) = check_cluster(&registry_at(host, anonymous()), cluster_id.as_deref()).await {
-            // On a laptop the registry listens on the loopback address, whatever the broker does.
+            // In standalone mode, the registry listens on the loopback address even if the broker does not.
             host = "127.0.0.1";
             if !served.is_local
                 || check_cluster(&registry_at(host, anonymous()), cluster_id.as_deref()).await.is_err()
@@ -97,7 +99,8 @@ impl Cluster {
     }
 }
 
-/// Behind a port-forward or a container's ports that port may be another program's, which is to get no password.
+/// Checks that the registry belongs to this cluster. Behind a port-forward or a container port mapping, the
+/// port may belong to another program, which must not receive the password.
 async fn check_cluster(registry: &Registry, cluster_id: Option<&str>) -> Result<()> {
     let told: Value = match registry.get("/v1/metadata/id").await {
         Err(Error::Registry { status: ..500, .. } | Error::Malformed { .. }) => Value::Null,
@@ -106,7 +109,7 @@ async fn check_cluster(registry: &Registry, cluster_id: Option<&str>) -> Result<
     match told.pointer("/scope/clusters/kafka-cluster").and_then(Value::as_str) {
         Some(id) if Some(id) == cluster_id => Ok(()),
         _ => {
-            let reason = "what answers there does not belong to this cluster".to_owned();
+            let reason = "the server at that address does not belong to this cluster".to_owned();
             Err(Error::Unreachable { address: registry.name(), reason })
         }
     }

@@ -1,4 +1,4 @@
-//! Subjects and their versions.
+//! Operations on subjects and their versions.
 
 use futures::future::join_all;
 use hyper::Method;
@@ -12,33 +12,33 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// So many requests are under way at a time, each with a connection.
+/// Maximum number of concurrent requests. Each needs its own connection.
 const PARALLEL_REGISTRY_REQUESTS: usize = 4;
-/// So many schemas one schema may refer to, with those that they refer to.
+/// Maximum number of direct and transitive references of one schema.
 const MAX_REFERENCES: usize = 1_000;
 
-/// A schema as a registry has it.
+/// A schema in the form that the registry stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SchemaText {
-    /// `AVRO`, `JSON` or `PROTOBUF`.
+    /// The format: `AVRO`, `JSON` or `PROTOBUF`.
     #[serde(default = "avro")]
     pub schema_type: String,
-    /// The schema itself.
+    /// The schema text.
     pub schema: String,
-    /// Those that it refers to.
+    /// The schemas that it references.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub references: Option<Vec<SchemaReference>>,
 }
 
-/// A schema that another one refers to.
+/// A reference from one schema to another.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct SchemaReference {
-    /// What the other one calls it.
+    /// The name that the referencing schema uses.
     pub name: String,
-    /// Its subject.
+    /// The referenced subject.
     pub subject: String,
-    /// Its version; -1 is the latest.
+    /// The referenced version, or -1 for the latest.
     #[serde(default = "latest")]
     pub version: i32,
 }
@@ -46,13 +46,13 @@ pub struct SchemaReference {
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct SubjectVersion {
-    /// The subject.
+    /// The subject name.
     pub subject: String,
-    /// Its number there.
+    /// The version number.
     pub version: i32,
-    /// The id that records carry.
+    /// The schema id that records carry.
     pub id: i32,
-    /// What records carry in a header instead; none in older registries.
+    /// The GUID that records can carry in a header instead of the id. Older registries have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guid: Option<String>,
     /// The schema.
@@ -60,38 +60,38 @@ pub struct SubjectVersion {
     pub text: SchemaText,
 }
 
-/// A subject in a list, by its latest version.
+/// A summary of a subject and its latest version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Subject {
-    /// Its name.
+    /// The subject name.
     pub subject: String,
-    /// The language of that version.
+    /// The format of the latest version.
     pub schema_type: String,
-    /// Its number.
+    /// The number of the latest version.
     pub version: i32,
-    /// Its id.
+    /// The schema id of the latest version.
     pub id: i32,
-    /// Which changes the subject takes; none where the registry does not tell.
+    /// The compatibility level, if the registry reports it.
     pub compatibility: Option<String>,
 }
 
-/// What a registry has for itself, and a subject may have otherwise.
+/// A registry-wide setting that a subject can override.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// Which changes are taken.
+    /// The compatibility level.
     Compatibility,
-    /// Whether any are.
+    /// The mode, which controls whether writes are allowed.
     Mode,
 }
 
-/// What applies of a [`Policy`].
+/// The effective value of a [`Policy`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PolicyValue {
-    /// Such as `BACKWARD` or `READONLY`.
+    /// The value, such as `BACKWARD` or `READONLY`.
     pub value: String,
-    /// Whether the subject has it from the registry.
+    /// Whether the subject inherits the value from the registry.
     pub is_inherited: bool,
 }
 
@@ -104,22 +104,22 @@ fn latest() -> i32 {
 }
 
 impl SchemaText {
-    /// Its language.
+    /// Returns the schema's format.
     ///
     /// # Errors
-    /// It is one that a plugin of another registry has added.
+    /// Fails for an unknown format, such as one that a plugin of another registry added.
     pub fn format(&self) -> Result<Format> {
-        let unknown = || unreadable(format!("{} is no type that is known here", self.schema_type));
+        let unknown = || unreadable(format!("unsupported schema type {}", self.schema_type));
         Format::from_name(&self.schema_type).ok_or_else(unknown)
     }
 
-    /// The schema on many lines.
+    /// Returns the schema, pretty-printed.
     #[must_use]
     pub fn indented(&self) -> String {
         self.format().map_or_else(|_| self.schema.clone(), |it| milena_schemas::indent(it, &self.schema))
     }
 
-    /// Those that it refers to.
+    /// Returns the schema's references.
     #[must_use]
     pub fn references(&self) -> &[SchemaReference] {
         self.references.as_deref().unwrap_or_default()
@@ -137,25 +137,25 @@ fn unreadable(reason: String) -> Error {
     Error::Malformed { what: "the schema".to_owned(), reason }
 }
 
-/// The route of a subject.
+/// Returns the URL path of a subject.
 fn route(subject: &str) -> String {
     format!("/subjects/{}", percent_encoded(subject))
 }
 
-/// The route of one of its versions, or of the latest.
+/// Returns the URL path of a subject's version, or of its latest version.
 pub(super) fn version_route(subject: &str, version: Option<i32>) -> String {
     let version =
         version.filter(|it| *it != latest()).map_or_else(|| "latest".to_owned(), |it| it.to_string());
     format!("{}/versions/{version}", route(subject))
 }
 
-/// `:.test:orders-value` is the subject `orders-value` in the context `:.test:`.
+/// Splits `:.test:orders-value` into the context `:.test:` and the subject `orders-value`.
 pub(super) fn split_context(subject: &str) -> (&str, &str) {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     end.and_then(|end| subject.split_at_checked(end + 3)).unwrap_or(("", subject))
 }
 
-/// The references of a schema, last first, and each with its context: without one it is in that of the schema.
+/// Returns a schema's references in reverse order. A reference without a context gets the schema's context.
 fn references_to_follow(subject: &str, text: &SchemaText) -> Vec<SchemaReference> {
     let mut references: Vec<_> = text.references().iter().rev().cloned().collect();
     for reference in references.iter_mut().filter(|it| split_context(&it.subject).0.is_empty()) {
@@ -165,14 +165,15 @@ fn references_to_follow(subject: &str, text: &SchemaText) -> Vec<SchemaReference
 }
 
 impl Registry {
-    /// The names of the subjects that the client may see, in order; with `deleted` those that were soft-deleted, too.
+    /// Returns the sorted names of the subjects that the client can access. If `deleted` is true, includes
+    /// soft-deleted subjects.
     pub async fn subject_names(&self, deleted: bool) -> Result<Vec<String>> {
         let mut names: Vec<String> = self.get(&format!("/subjects?deleted={deleted}")).await?;
         names.sort_unstable();
         Ok(names)
     }
 
-    /// These subjects, but for those that are deleted by now.
+    /// Returns summaries of the named subjects, and skips those that were deleted.
     pub async fn subjects(&self, names: &[String]) -> Result<Vec<Subject>> {
         let mut subjects = Vec::with_capacity(names.len());
         for names in names.chunks(PARALLEL_REGISTRY_REQUESTS) {
@@ -200,7 +201,7 @@ impl Registry {
         }))
     }
 
-    /// The numbers of a subject's versions, in order; with `deleted` those that were soft-deleted, too.
+    /// Returns a subject's sorted version numbers. If `deleted` is true, includes soft-deleted versions.
     pub async fn version_numbers(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
         let numbers = if_found(self.get(&format!("{}/versions?deleted={deleted}", route(subject))).await)?;
         let mut numbers: Vec<i32> = numbers.ok_or_else(|| Error::Missing(format!("subject {subject}")))?;
@@ -208,13 +209,13 @@ impl Registry {
         Ok(numbers)
     }
 
-    /// The latest version, or the one with that number, even where it is soft-deleted.
+    /// Returns the latest version, or the given version even if it is soft-deleted.
     pub async fn find_version(&self, subject: &str, version: Option<i32>) -> Result<Option<SubjectVersion>> {
         let deleted = version.is_some_and(|version| version != latest());
         if_found(self.get(&format!("{}?deleted={deleted}", version_route(subject, version))).await)
     }
 
-    /// The same of one that has to exist.
+    /// Like [`Registry::find_version`], but fails if the version does not exist.
     pub async fn version(&self, subject: &str, version: Option<i32>) -> Result<SubjectVersion> {
         self.find_version(subject, version).await?.ok_or_else(|| match version {
             Some(version) if version != latest() => {
@@ -224,7 +225,7 @@ impl Registry {
         })
     }
 
-    /// The schema that has this id in the context of a subject, or in the default one.
+    /// Returns the schema with this id in the context of `subject`, or in the default context.
     pub async fn schema_by_id(&self, id: i32, subject: Option<&str>) -> Result<SchemaText> {
         let missing = || Error::Missing(format!("schema with id {id}"));
         if let Some(subject) = subject {
@@ -237,7 +238,8 @@ impl Registry {
         if_found(self.get(&format!("/schemas/ids/{id}")).await)?.ok_or_else(missing)
     }
 
-    /// Parses a schema with all that it refers to. `pending` has versions that are not registered yet, and count as the latest.
+    /// Parses a schema and all of its references. `pending` holds versions that are not registered yet, and
+    /// that count as the latest.
     pub async fn parse(
         &self,
         subject: &str,
@@ -247,7 +249,7 @@ impl Registry {
         let mut resolved: Vec<Reference> = Vec::new();
         let mut seen: Vec<String> = Vec::new();
         let mut memory = 0_usize;
-        // Depth first: each schema waits here for those that it refers to.
+        // Resolve depth first: a schema stays on this stack until its references are resolved.
         let mut path = vec![(None, references_to_follow(subject, text))];
         while let Some((_, left)) = path.last_mut() {
             let Some(SchemaReference { name, subject, version }) = left.pop() else {
@@ -258,7 +260,7 @@ impl Registry {
                 continue;
             }
             if seen.len() == MAX_REFERENCES {
-                return Err(unreadable(format!("it refers to more than {MAX_REFERENCES} others")));
+                return Err(unreadable(format!("it has more than {MAX_REFERENCES} references")));
             }
             seen.push(name.clone());
             let is_meant =
@@ -278,7 +280,7 @@ impl Registry {
         Schema::parse(text.format()?, &text.schema, &resolved).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// The version of a subject that has this schema.
+    /// Returns the version of `subject` under which this schema is registered, if any.
     pub async fn look_up(
         &self,
         subject: &str,
@@ -289,16 +291,17 @@ impl Registry {
         if_found(self.ask(Method::POST, &target, Some(json!(text))).await)
     }
 
-    /// Makes a schema the next version of a subject, unless it is one already. Returns its id.
+    /// Registers a schema as the next version of `subject`, unless it is already registered. Returns its id.
     pub async fn register(&self, subject: &str, text: &SchemaText, normalize: bool) -> Result<i64> {
         let target = format!("{}/versions?normalize={normalize}", route(subject));
         let told: Value = self.ask(Method::POST, &target, Some(json!(text))).await?;
         told.get("id")
             .and_then(Value::as_i64)
-            .ok_or_else(|| Error::Missing("id in the registry's answer".to_owned()))
+            .ok_or_else(|| Error::Missing("id in the registry's response".to_owned()))
     }
 
-    /// Why the subject would not take this schema, in sentences; none where it would.
+    /// Returns the reasons why the schema is incompatible with `subject`. The list is empty if it is
+    /// compatible.
     pub async fn incompatibilities(
         &self,
         subject: &str,
@@ -316,16 +319,16 @@ impl Registry {
         let mut reasons: Vec<_> =
             messages.filter_map(Value::as_str).filter_map(describe_incompatibility).collect();
         if reasons.is_empty() {
-            reasons.push("The registry gives no reason.".to_owned());
+            reasons.push("The registry gave no reason.".to_owned());
         }
         Ok(reasons)
     }
 
-    /// Deletes a subject, or one version. Records stay readable, unless it is `permanent`.
+    /// Deletes a subject, or one version. Records can still be decoded unless `permanent` is true.
     pub async fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<()> {
         let target = if version.is_some() { version_route(subject, version) } else { route(subject) };
         let soft = self.ask::<Value>(Method::DELETE, &target, None).await;
-        // A registry deletes for good only what is soft-deleted, which this may be already.
+        // A permanent delete requires a soft delete first, which may already have happened.
         if !permanent
             || soft.as_ref().is_err_and(|error| !matches!(error, Error::Registry { status: 404, .. }))
         {
@@ -334,11 +337,11 @@ impl Registry {
         self.ask::<Value>(Method::DELETE, &format!("{target}?permanent=true"), None).await.map(drop)
     }
 
-    /// What applies to a subject, or to the registry.
+    /// Returns the effective policy of a subject, or of the registry.
     pub async fn policy(&self, policy: Policy, subject: Option<&str>) -> Result<PolicyValue> {
         let field = if policy == Policy::Mode { "mode" } else { "compatibilityLevel" };
         let own = policy.target(subject);
-        // A subject may have other settings of its own, and not this one.
+        // A subject can override other settings without overriding this one.
         let targets = [
             format!("{own}?defaultToGlobal=false"),
             format!("{own}?defaultToGlobal=true"),
@@ -353,10 +356,10 @@ impl Registry {
                 });
             }
         }
-        Err(Error::Missing(format!("{field} in the registry's answer")))
+        Err(Error::Missing(format!("{field} in the registry's response")))
     }
 
-    /// Sets it; without a value it goes back to the registry's, or to the default.
+    /// Sets a policy. If `value` is `None`, resets it to the registry's value or to the default.
     pub async fn set_policy(&self, policy: Policy, subject: Option<&str>, value: Option<&str>) -> Result<()> {
         let target = policy.target(subject);
         let Some(value) = value else {
@@ -373,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reference_is_in_the_context_of_its_schema_unless_it_names_one() {
+    fn references_inherit_the_schema_context() {
         let reference =
             |subject: &str| SchemaReference { name: String::new(), subject: subject.to_owned(), version: 1 };
         let text =

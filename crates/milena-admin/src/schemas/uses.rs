@@ -1,4 +1,4 @@
-//! What uses a subject: topics, the groups that read them, and other schemas.
+//! Finds what uses a subject: topics, the groups that consume them, and other schemas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,62 +12,63 @@ use super::{
 };
 use crate::{Cluster, GroupDetails, Place, Record, Result, Span, Topic};
 
-/// So many of a topic's newest records tell which versions are written.
+/// Number of a topic's newest records to sample for the versions in use.
 const SAMPLED_RECORDS: usize = 100;
 
 /// A subject's versions, and what uses them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SubjectUses {
-    /// Oldest first.
+    /// The versions, oldest first.
     pub versions: Vec<SubjectVersion>,
-    /// Schemas that refer to one of them.
+    /// The schemas that reference one of the versions.
     pub referrers: Vec<Referrer>,
-    /// Topics that the subject is named after.
+    /// The topics that the subject is named after.
     pub topics: Vec<TopicUse>,
 }
 
-/// A schema that refers to a version.
+/// A schema that references a version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Referrer {
-    /// Its subject.
+    /// The subject of the referencing schema.
     pub subject: String,
-    /// Its version there.
+    /// The version of the referencing schema.
     pub version: i32,
-    /// The version that it refers to.
+    /// The referenced version.
     #[serde(default)]
     pub refers_to: i32,
 }
 
-/// A topic whose records have a subject's schemas.
+/// A topic whose records use a subject's schemas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicUse {
-    /// Its name.
+    /// The topic name.
     pub topic: String,
-    /// How many of its newest records were looked at; none where they cannot be read.
+    /// The number of sampled records, or `None` if the topic cannot be read.
     pub sampled: Option<usize>,
-    /// How many of these have each version.
+    /// The number of sampled records that use each version.
     pub records_by_version: BTreeMap<i32, usize>,
-    /// The groups that read it.
+    /// The groups that consume the topic.
     pub groups: Vec<String>,
 }
 
 impl Registry {
-    /// The versions of subjects that have the schema with this id.
+    /// Returns the subjects and versions under which the schema with this id is registered.
     pub async fn versions_with_id(&self, id: i32) -> Result<Vec<Referrer>> {
         self.get(&format!("/schemas/ids/{id}/versions")).await
     }
 
-    /// The newest `most` versions of a subject, and the schemas that refer to them.
+    /// Returns the newest `most` versions of a subject, and the schemas that reference them.
     pub async fn uses(&self, subject: &str, most: usize) -> Result<SubjectUses> {
         let mut uses = SubjectUses::default();
         let numbers = self.version_numbers(subject, false).await?;
         let left_out = numbers.len().saturating_sub(most);
         for number in numbers.into_iter().skip(left_out) {
             uses.versions.extend(self.find_version(subject, Some(number)).await?);
-            // Not every registry has these routes, and the client may not see every subject.
+            // Ignore errors: not every registry has these endpoints, and the client may not have access to
+            // every subject.
             let ids: Result<Vec<i32>> =
                 self.get(&format!("{}/referencedby", version_route(subject, Some(number)))).await;
             for id in ids.unwrap_or_default() {
@@ -104,7 +105,7 @@ impl SubjectUses {
     ) {
         let Some(latest) = self.versions.last() else { return };
         let (context, plain) = split_context(&latest.subject);
-        // Each context has ids of its own, and readers look in the default one first.
+        // Each context has its own ids, and deserializers try the default context first.
         if !context.is_empty() && matches!(registry.find_version(plain, None).await, Ok(Some(_))) {
             return;
         }
@@ -131,7 +132,7 @@ impl SubjectUses {
     }
 }
 
-/// The topic in a subject's name, and the parts of its records that may have the subject's schemas.
+/// Returns the topic in a subject's name, and the record parts that can use the subject's schemas.
 fn topic_of<'a>(subject: &'a str, record_name: Option<&str>) -> Option<(&'a str, &'static [Part])> {
     let (topic, ending) = split_context(subject).1.rsplit_once('-')?;
     match ending {
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subject_names_its_topic() {
+    fn topic_is_derived_from_subject_name() {
         for (subject, expected) in [
             ("new-orders-value", Some("new-orders")),
             (":.test:orders-key", Some("orders")),

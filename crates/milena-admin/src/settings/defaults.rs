@@ -1,8 +1,9 @@
-//! Defaults of a topic's settings that Kafka tells only among those of a broker.
+//! Derives topic config defaults that Kafka reports only as broker configs.
 
 use crate::{Cluster, Resource, Setting};
 
-/// Settings of topics whose defaults brokers have in several units, the one that counts first: Kafka does not tell those of a topic.
+/// Topic configs whose defaults Kafka does not report, each with the equivalent broker configs in order of
+/// precedence and their units in milliseconds.
 const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
     (
         "retention.ms",
@@ -12,7 +13,7 @@ const DEFAULTS_IN_UNITS: [(&str, &[(&str, i64)]); 3] = [
     ("segment.jitter.ms", &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", 3_600_000)]),
 ];
 
-/// Asks a broker for these. A user that may not read its settings does without.
+/// Fills in missing defaults from a broker's configs. Does nothing if the user may not describe them.
 pub async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
     let units =
         |name: &str| DEFAULTS_IN_UNITS.iter().find(|(known, _)| *known == name).map(|(_, units)| *units);
@@ -35,7 +36,7 @@ pub async fn add_defaults(settings: &mut [Setting], cluster: &Cluster) {
     for (units, setting) in missing {
         let default = units.iter().find_map(|(name, unit)| {
             let number = number(name)?;
-            // Less than nothing is for ever, in any unit.
+            // A negative value means unlimited, in any unit.
             if number < 0 { Some(number) } else { number.checked_mul(*unit) }
         });
         setting.default = default.map(|number| number.to_string());

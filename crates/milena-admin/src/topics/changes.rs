@@ -1,4 +1,4 @@
-//! Making, growing and deleting topics.
+//! Creates and deletes topics, and adds partitions.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,30 +14,31 @@ use kafka_protocol::{
 
 use crate::{Cluster, Error, Kafka, Result};
 
-/// How long the cluster may take for a change: less than the client waits for its answer.
+/// Broker-side timeout for a topic change, in milliseconds. It is shorter than the default response timeout.
 const TOPIC_CHANGE_TIMEOUT_MS: i32 = 30_000;
 
-/// A topic to be made.
+/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// How many partitions; `num.partitions` of the cluster if none.
+    /// The number of partitions, or `None` for the cluster's `num.partitions`.
     pub partitions: Option<i32>,
-    /// How many replicas each has; `default.replication.factor` of the cluster if none.
+    /// The replication factor, or `None` for the cluster's `default.replication.factor`.
     pub replicas: Option<i16>,
-    /// Its settings.
+    /// The topic configs.
     pub config: BTreeMap<String, String>,
 }
 
-/// What became of each of several things, in the order in which they were named.
+/// The outcome for each resource, in request order.
 pub(crate) type Outcomes = Vec<(String, Result<()>)>;
 
 impl Cluster {
-    /// Makes topics, all with one request. With `only_check` nothing is made.
+    /// Creates topics in one request, and returns the outcome for each. If `only_check` is true, only
+    /// validates them.
     ///
     /// # Errors
-    /// The cluster does not answer. What it says of each topic is in the answer.
+    /// Fails if the cluster does not respond.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -74,7 +75,8 @@ impl Cluster {
         Ok(outcomes)
     }
 
-    /// Apache Kafka answers before its brokers know new topics, and a script's next command would find none.
+    /// Waits until new topics appear in metadata. Apache Kafka responds before its brokers know them, so a
+    /// script's next command could miss them.
     async fn wait_until_shown(&self, names: &[&str]) {
         let mut backoff = self.backoff();
         while !names.is_empty()
@@ -83,10 +85,10 @@ impl Cluster {
         {}
     }
 
-    /// Deletes topics and their records, all with one request.
+    /// Deletes topics and their records in one request, and returns the outcome for each.
     ///
     /// # Errors
-    /// The cluster does not answer. What it says of each topic is in the answer.
+    /// Fails if the cluster does not respond.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
         self.change(names.to_vec(), async |names| {
             let names = names.iter().map(|name| StrBytes::from_string(name.clone()));
@@ -108,10 +110,11 @@ impl Cluster {
         .await
     }
 
-    /// Gives a topic more partitions: `count` in all.
+    /// Increases a topic's total number of partitions to `count`.
     ///
     /// # Errors
-    /// It does not exist, has as many already, or the cluster does not answer.
+    /// Fails if the topic does not exist or already has that many partitions, or the cluster does not
+    /// respond.
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<()> {
         let outcomes = self.change(vec![name.to_owned()], async |names| {
             let topics = names.iter().map(|name| {
@@ -134,7 +137,7 @@ impl Cluster {
         outcomes.await?.into_iter().try_for_each(|(_, outcome)| outcome)
     }
 
-    /// Asks for a change of several topics, and again for those to which the cluster says that it may work later.
+    /// Requests a change to several topics, and retries those that fail with a retriable error.
     async fn change(
         &self,
         names: Vec<String>,
@@ -151,7 +154,7 @@ impl Cluster {
                 };
                 done.insert(name, outcome);
             }
-            // That a topic is unknown is retriable for readers alone.
+            // An unknown topic is retriable only for reads.
             let busy = |name: &String| match done.get(name) {
                 Some(Err(error)) if error.is_retriable() && !error.is_unknown_topic() => Some(error.clone()),
                 _ => None,
@@ -163,7 +166,7 @@ impl Cluster {
                 break;
             }
         }
-        let silent = |name: &str| Err(Error::Missing(format!("answer of the cluster on topic {name}")));
+        let silent = |name: &str| Err(Error::Missing(format!("response for topic {name}")));
         let outcome = |name: String| {
             let outcome = done.remove(&name).unwrap_or_else(|| silent(&name));
             (name, outcome)

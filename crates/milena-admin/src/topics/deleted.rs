@@ -1,4 +1,4 @@
-//! Deleted topics that can be brought back. Apache Kafka has none.
+//! Lists and restores soft-deleted topics. Apache Kafka has none.
 
 use std::collections::BTreeMap;
 
@@ -8,43 +8,44 @@ use serde::{Deserialize, Serialize};
 use super::NewTopic;
 use crate::{Cluster, Error, Place, Resource, Result};
 
-/// The setting of a broker that lists them.
+/// The read-only broker config that lists the soft-deleted topics.
 const DELETED_TOPICS_SETTING: &str = "milena.deleted.topics";
-/// Settings of a new topic that name the one that comes back, and the one whose place it takes.
+/// Topic configs that, on creation, give the id of the topic to restore and of the topic that it replaces.
 const TOPIC_ID_SETTING: &str = "milena.topic.id";
 const TOPIC_REPLACES_SETTING: &str = "milena.topic.replaces";
 
-/// A deleted topic that can be brought back.
+/// A soft-deleted topic, which can be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id.
+    /// The topic id.
     pub id: String,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: i32,
-    /// When it was deleted.
+    /// The time of the deletion.
     pub deleted: String,
-    /// When it goes for good, if no disk needs the room earlier.
+    /// The time when the topic is removed permanently. A broker that runs low on disk space removes it
+    /// earlier.
     pub until: String,
-    /// Bytes that it takes on all brokers that answer.
+    /// The size on all brokers that responded, in bytes.
     pub bytes: i64,
 }
 
 impl Cluster {
-    /// The deleted topics that can be brought back, those first that were deleted last.
+    /// Returns the soft-deleted topics, most recently deleted first.
     ///
     /// # Errors
-    /// No broker answers, or the cluster keeps none: Apache Kafka, for one.
+    /// Fails if no broker responds, or the cluster does not support soft deletion (such as Apache Kafka).
     pub async fn deleted_topics(&self) -> Result<Vec<DeletedTopic>> {
         Ok(all(self.deleted_topics_by_broker().await?.into_values().flatten()))
     }
 
-    /// The same by broker, with the bytes that each has.
+    /// Returns the soft-deleted topics of each broker, with their size on that broker.
     ///
     /// # Errors
-    /// As [`Cluster::deleted_topics`].
+    /// See [`Cluster::deleted_topics`].
     pub async fn deleted_topics_by_broker(&self) -> Result<BTreeMap<i32, Vec<DeletedTopic>>> {
         let brokers = self.brokers().await?;
         let ask = async |broker: i32| {
@@ -72,17 +73,17 @@ impl Cluster {
         }
     }
 
-    /// Brings a deleted topic back, under its name or another one. Where an empty topic has that name it takes its place, and the
-    /// empty one can be brought back in turn.
+    /// Restores a soft-deleted topic as `name`. If an empty topic has that name, it is replaced and becomes
+    /// soft-deleted itself.
     ///
     /// # Errors
-    /// There is no such deleted topic, or a topic of that name has records.
+    /// Fails if the deleted topic no longer exists, or a topic named `name` has records.
     pub async fn restore_topic(&self, topic: &DeletedTopic, name: &str) -> Result<()> {
         let mut config = BTreeMap::from([(TOPIC_ID_SETTING.to_owned(), topic.id.clone())]);
         if let Some(there) = self.topics_that_exist(&[name]).await?.pop() {
             let ends = self.offsets(std::slice::from_ref(&there), Place::Latest, false).await?;
             if ends.values().any(|end| *end > 0) {
-                return Err(Error::Setting(format!("there is another topic {name}, and it has records")));
+                return Err(Error::Setting(format!("another topic named {name} exists and has records")));
             }
             config.extend(there.id.map(|id| (TOPIC_REPLACES_SETTING.to_owned(), id)));
         }
@@ -92,10 +93,12 @@ impl Cluster {
 }
 
 fn unknown() -> Error {
-    Error::Setting("this cluster keeps no deleted topics: Milena does, Apache Kafka does not".to_owned())
+    Error::Setting(
+        "this cluster does not keep deleted topics; Milena supports that, Apache Kafka does not".to_owned(),
+    )
 }
 
-/// Each topic once, with its bytes on all brokers.
+/// Merges the brokers' reports into one entry per topic, and sums the sizes.
 fn all(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
     let mut topics: BTreeMap<String, DeletedTopic> = BTreeMap::new();
     for topic in told {
@@ -113,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_told_once_with_what_it_takes_on_all_brokers() {
+    fn reports_are_merged_and_sizes_summed() {
         let topic = |id: &str, deleted: &str, bytes| DeletedTopic {
             name: "a".to_owned(),
             id: id.to_owned(),

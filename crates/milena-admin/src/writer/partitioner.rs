@@ -1,12 +1,12 @@
-//! Which partition a key belongs to: as Kafka's Java clients have it, so that all records of a key lie together.
+//! The default partitioner of the Java client, so that a key maps to the same partition with either client.
 
-/// The place of a key among so many partitions.
+/// Returns the partition index for `key`.
 pub fn place(key: &[u8], partitions: usize) -> usize {
     let hash = usize::try_from(murmur2(key) & 0x7fff_ffff).unwrap_or_default();
     hash.checked_rem(partitions).unwrap_or_default()
 }
 
-/// MurmurHash2 with the seed of Kafka.
+/// Computes MurmurHash2 with Kafka's seed.
 fn murmur2(key: &[u8]) -> u32 {
     const MULTIPLIER: u32 = 0x5bd1_e995;
     let length = u32::try_from(key.len()).unwrap_or(u32::MAX);
@@ -32,9 +32,9 @@ fn murmur2(key: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// What Kafka's own test of `Utils.murmur2` expects.
+    /// The expected values come from Kafka's test of `Utils.murmur2`.
     #[test]
-    fn the_hash_is_kafkas() {
+    fn murmur2_matches_kafka() {
         for (key, hash) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),

@@ -1,4 +1,4 @@
-//! Words in the order that kubectl has them: `get topics`, `describe topic orders`, `delete topic/orders`.
+//! Accepts kubectl's word order: `get topics`, `describe topic orders`, `delete topic/orders`.
 
 use std::ffi::OsString;
 
@@ -6,16 +6,16 @@ use clap::CommandFactory as _;
 
 use super::Args;
 
-/// What kubectl says first. Here it follows what it is done to.
+/// Verbs that kubectl puts before the resource type. `milena` puts them after it.
 const KUBECTL_VERBS: &[&str] =
     &["get", "list", "ls", "describe", "create", "alter", "delete", "reset", "restore"];
-/// Of these, what happens without a word for it.
+/// Verbs that mean "list", which is the default action and has no subcommand.
 const LISTING_VERBS: &[&str] = &["get", "list", "ls"];
 
-/// The same words in the order of this command line.
+/// Rewrites arguments from kubectl's `VERB RESOURCE` order to `RESOURCE VERB`.
 pub fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let command = Args::command();
-    // The others have a name or a file where things have an action.
+    // Other commands, such as `consume`, take a name or a file in the position of the verb.
     let is_thing = |word: &str| {
         let found = command.find_subcommand(word);
         found.is_some_and(|found| found.has_subcommands() || found.get_positionals().next().is_none())
@@ -41,7 +41,7 @@ pub fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
-/// The first word from a place on that is neither an option nor its value.
+/// Returns the index of the first word at or after `place` that is neither an option nor an option's value.
 fn next_word(command: &clap::Command, words: &[OsString], mut place: usize) -> Option<usize> {
     let takes_value = |option: &str| {
         command.get_arguments().filter(|known| known.get_action().takes_values()).any(|known| {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kubectls_order_says_the_same() {
+    fn kubectl_word_order_is_rewritten() {
         for (said, meant) in [
             ("get topics", "topics"),
             ("topics list", "topics"),
@@ -74,10 +74,10 @@ mod tests {
             ("delete topic/orders --yes", "topic delete orders --yes"),
             ("create -n shop topic orders -p 3", "topic -n shop create orders -p 3"),
             ("reset group billing --to end", "group reset billing --to end"),
-            ("settings get topic/orders", "settings topic/orders"),
+            ("configs get topic/orders", "configs topic/orders"),
             ("get brokers", "brokers"),
             ("version", "--version"),
-            // These stay.
+            // These are not rewritten.
             ("topics describe list", "topics describe list"),
             ("consume get topics", "consume get topics"),
             ("produce list topics", "produce list topics"),

@@ -1,4 +1,4 @@
-//! `milena backup`: reads the bucket itself, for its cluster may be lost.
+//! `milena backup`. Reads the bucket directly, because the cluster may no longer exist.
 
 use futures::{StreamExt as _, stream};
 use milena_archive::{
@@ -18,8 +18,9 @@ Examples:
   milena backup list s3://records/production --endpoint http://localhost:9000
   milena backup delete file:///tmp/copy
 
-Credentials come from the environment, as for the cloud's own tools: AWS_ACCESS_KEY_ID and so on. In a
-broker's pod, URL and credentials are the cluster's: kubectl exec demo-0 -- milena backup list";
+Credentials come from the environment, as for the cloud provider's tools (AWS_ACCESS_KEY_ID and so
+on). In a broker pod, the cluster's URL and credentials are already set:
+  kubectl exec demo-0 -- milena backup list";
 
 const READS_AT_A_TIME: usize = 16;
 
@@ -35,11 +36,11 @@ pub struct Args {
 enum Action {
     /// List a cluster's restore points
     List(Place),
-    /// Delete what a copy has written; the prefix of any other cluster is refused
+    /// Delete the objects that a cluster copy wrote. Refuses to delete any other cluster's prefix
     Delete {
         #[command(flatten)]
         place: Place,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -47,16 +48,16 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct Place {
-    /// The cluster's objectStorage.url: s3://bucket/prefix, gs://…, az://… or file:///folder
+    /// The cluster's objectStorage.url: s3://bucket/prefix, gs://…, az://… or file:///directory
     #[arg(env = "MILENA_OBJECT_STORAGE")]
     url: Option<Location>,
-    /// The server, where it is not the cloud's own
+    /// Endpoint of the object store, if it is not the cloud provider's default
     #[arg(long, env = "MILENA_OBJECT_STORAGE_ENDPOINT", value_name = "URL")]
     endpoint: Option<String>,
-    /// The region of an S3 bucket
+    /// Region of the S3 bucket
     #[arg(long, env = "MILENA_OBJECT_STORAGE_REGION", value_name = "NAME")]
     region: Option<String>,
-    /// A folder with credentials, a file for each variable
+    /// Directory with credentials, one file per environment variable
     #[arg(long, env = "MILENA_OBJECT_STORAGE_CREDENTIALS", value_name = "DIR")]
     credentials: Option<std::path::PathBuf>,
 }
@@ -66,8 +67,8 @@ impl Place {
         let Place { url, endpoint, region, credentials } = self;
         let url = url.ok_or_else(|| {
             Stop::advise(
-                "no bucket is named",
-                "Give the cluster's objectStorage.url, as in: milena backup list s3://bucket/prefix",
+                "no bucket URL given",
+                "Pass the cluster's objectStorage.url, for example: milena backup list s3://bucket/prefix",
             )
         })?;
         Bucket::open(&url, &Options { endpoint, region, credentials }).map_err(Stop::because)
@@ -84,7 +85,9 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
             if claim.is_some_and(|(claim, _)| claim.is_copy()) {
                 confirm(
                     yes,
-                    &format!("Delete all that the copy has written to {url}? It must not run any more."),
+                    &format!(
+                        "Delete all objects that the copy wrote to {url}? The copy must no longer be running."
+                    ),
                 )?;
             }
             let objects = delete_copy(&bucket, None).await.map_err(Stop::because)?;
@@ -99,13 +102,13 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
     if times.is_empty() {
         let folders = bucket.folders("").await.unwrap_or_default();
         let advice = match folders.first() {
-            Some(folder) => format!("Name the cluster's own prefix, such as {url}/{folder}."),
+            Some(folder) => format!("Include the cluster's prefix in the URL, such as {url}/{folder}."),
             None => {
-                "A cluster writes its first one when it starts with spec.objectStorage, or --object-storage."
+                "A cluster writes its first restore point when it starts with spec.objectStorage or --object-storage."
                     .to_owned()
             }
         };
-        return Err(Stop::advise(format!("there is no moment in {url}"), advice));
+        return Err(Stop::advise(format!("there is no restore point in {url}"), advice));
     }
     let mut reads =
         stream::iter(times).map(|time_ms| read_summary(bucket, time_ms)).buffered(READS_AT_A_TIME);
@@ -113,7 +116,7 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
     while let Some(read) = reads.next().await {
         match read {
             Ok(summary) => moments.push(summary),
-            // Its cluster has deleted it meanwhile.
+            // The cluster deleted this restore point after it was listed.
             Err(BucketError::NotFound) => {}
             Err(error @ BucketError::Denied(_)) => {
                 eprintln!("warning: {}", crate::output::escape::line(&error.to_string()))
@@ -122,7 +125,7 @@ async fn list(bucket: &Bucket, out: &mut Out) -> Done {
         }
     }
     if moments.is_empty() {
-        return Err(Stop::because(format!("no moment in {url} can be read")));
+        return Err(Stop::because(format!("no restore point in {url} can be read")));
     }
     let table = |moments: &[Summary], _| {
         let mut table = Table::new(&[

@@ -36,7 +36,7 @@ pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
             );
         }
         for id in away.iter().copied() {
-            row(id, Cell::styled("away", Style::Bad), None);
+            row(id, Cell::styled("down", Style::Bad), None);
         }
         table
     };

@@ -8,7 +8,7 @@ use crate::{
     output::{Cell, Out, Table, template::time_and_zone},
 };
 
-/// A member of a group. Of others Kafka does not tell.
+/// A member of a group. Apache Kafka reports no other clients.
 #[derive(Serialize)]
 struct GroupMember {
     group: String,
@@ -18,7 +18,7 @@ struct GroupMember {
 
 pub async fn run(cluster: &Cluster, out: &mut Out) -> Done {
     let Some(clients) = cluster.connected_clients().await? else {
-        eprintln!("This cluster does not list its connections: only the members of groups are known.");
+        eprintln!("This cluster does not report its connections. Showing only the members of groups.");
         return list_members(cluster, out).await;
     };
     let table = |clients: &[ConnectedClient], wide: bool| {
@@ -53,7 +53,7 @@ async fn list_members(cluster: &Cluster, out: &mut Out) -> Done {
         (&one.member.client, &one.member.host).cmp(&(&other.member.client, &other.member.host))
     });
     if clients.is_empty() && out.writes_tables() {
-        eprintln!("No group has a member.");
+        eprintln!("No group has members.");
         return Ok(());
     }
     let table = |clients: &[GroupMember], _| {

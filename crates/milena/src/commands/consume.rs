@@ -28,87 +28,91 @@ use source::RecordSource;
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena consume orders                              all that is there
-  milena consume orders --tail 10 -f                 the newest ten, and what comes
+  milena consume orders                              all existing records
+  milena consume orders --tail 10 -f                 the last 10 records, then new ones
   milena consume orders --from '10 minutes ago' --to '5 minutes ago'
   milena consume orders --from 4200 -p 3 --limit 1   the record at an offset
   milena consume orders --value 'error|failed' --header source=web
-  milena consume 'orders-*' returns --limit 10        the first ten records of several topics
-  milena consume orders -o json > orders.json        one JSON a line, as `milena produce --json` takes it
+  milena consume 'orders-*' returns --limit 10       the first 10 records of several topics
+  milena consume orders -o json > orders.json        JSON lines for `milena produce --json`
   milena consume orders --template '{time} {key}: {value.customer.name}\\n'
 
-A template has {topic}, {partition}, {offset}, {timestamp}, {time}, {zone}, {key}, {value}, {headers}
-and {header.NAME}; {value.PATH} and {key.PATH} are fields of JSON. Filters are regular expressions.
+Template fields: {topic}, {partition}, {offset}, {timestamp}, {time}, {zone}, {key}, {value},
+{headers} and {header.NAME}. {value.PATH} and {key.PATH} select a JSON field. Filters are regular
+expressions.
 
-Keys and values that name a schema (Avro, JSON Schema, Protobuf) are shown, filtered and taken apart as JSON.
-The schemas are those of the cluster's registry, or of the one in -X schema.registry.url=http://HOST:8081.";
+Keys and values with a schema id (Avro, JSON Schema, Protobuf) are decoded to JSON before filters
+and templates apply. Schemas come from the cluster's registry, or from the registry in
+-X schema.registry.url=http://HOST:8081.";
 
-/// So many reasons are told for which records are not decoded.
+/// Maximum number of distinct decoding warnings to print.
 const MAX_DECODING_WARNINGS: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Which topics; * stands for anything
+    /// Topics to read; * is a wildcard
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Where to begin: beginning, end, an offset or a time ('10 minutes ago'); -N is N before the end of each partition
-    #[arg(long, visible_alias = "since", value_name = "PLACE", value_parser = typed::place, allow_hyphen_values = true, conflicts_with = "tail")]
+    /// Where to start: beginning, end, an offset or a time ('10 minutes ago'). -N starts N offsets before the
+    /// end of each partition
+    #[arg(long, visible_alias = "since", value_name = "POSITION", value_parser = typed::place, allow_hyphen_values = true, conflicts_with = "tail")]
     from: Option<Start>,
-    /// What happens without --from, in the words of kafka-console-consumer.sh
+    /// The default behavior. Accepted for compatibility with kafka-console-consumer.sh
     #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
     from_beginning: bool,
-    /// Only records from before that time
+    /// Read only records from before this time
     #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = typed::time, conflicts_with_all = ["follow", "tail"])]
     to: Option<i64>,
-    /// The newest N records, of which filters may leave out some
+    /// Read the last N records. Filters apply afterward
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
-    /// Go on at the end, and show records as they come
+    /// Keep running and print new records as they arrive
     #[arg(short, long)]
     follow: bool,
-    /// End after so many records: the oldest from there on, whatever their partitions are
+    /// Stop after N records, taking the oldest first across all partitions
     #[arg(short, long, alias = "max-messages", value_name = "N")]
     limit: Option<usize>,
-    /// Only these partitions
+    /// Read only these partitions
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Only records whose key contains this
+    /// Print only records whose key matches this regular expression
     #[arg(long, value_name = "PATTERN", value_parser = pattern)]
     key: Option<Regex>,
-    /// Only records whose value contains this
+    /// Print only records whose value matches this regular expression
     #[arg(long, value_name = "PATTERN", value_parser = pattern)]
     value: Option<Regex>,
-    /// Only records with this header
+    /// Print only records that have this header
     #[arg(long, value_name = "NAME[=PATTERN]", value_parser = header)]
     header: Vec<HeaderFilter>,
-    /// How a record is written; \n ends a line
+    /// Output template for each record;
+    /// is a newline
     #[arg(long, value_parser = Template::parse)]
     template: Option<Template>,
-    /// Show records of transactions that are open or were aborted, too
+    /// Include records of open and aborted transactions
     #[arg(long)]
     uncommitted: bool,
-    /// Show keys and values as they are, also where they name a schema
+    /// Do not decode keys and values that have a schema
     #[arg(long)]
     raw: bool,
 }
 
-/// How records are written, and how many are left to write.
+/// Decodes, filters and prints records, and counts them against `--limit`.
 struct Printer<'a> {
     topics: &'a [String],
-    /// One for each topic; none with `--raw`.
+    /// One decoder per topic. Empty with `--raw`.
     decoders: Vec<Decoder>,
     warnings: Vec<String>,
     filter: Filter,
     template: Option<Template>,
     left: usize,
     seen: usize,
-    /// The earliest time of the records seen.
+    /// Earliest timestamp of the records seen, in milliseconds since the Unix epoch.
     oldest: Option<i64>,
     shown: usize,
     progress: Progress,
 }
 
-/// A record among those of other topics.
+/// A record with its topic name, for output that mixes several topics.
 #[derive(Serialize)]
 struct OfTopic<'a> {
     topic: &'a str,
@@ -132,7 +136,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         topics: &topics,
         decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
         warnings: Vec::new(),
-        // On a terminal the records themselves show that it goes on.
+        // Unfiltered records on a terminal already show progress.
         progress: Progress::new(!out.is_terminal() || !filter.is_empty()),
         filter,
         template: args.template,
@@ -155,7 +159,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     while printer.left > 0 {
         let next = tokio::select! {
             next = source.next() => next?,
-            // `milena consume … -f | head -1` is not to wait for a record that nobody reads.
+            // `milena consume … -f | head -1` must exit without waiting for another record.
             () = out.closed() => return Err(Stop::Quietly),
         };
         match next {
@@ -170,7 +174,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     Ok(())
 }
 
-/// The topics that are meant. One without `*` is taken as it is: its reader says that it does not exist.
+/// Expands patterns to topic names. A name without `*` is not checked here, because the reader reports a
+/// missing topic.
 async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, Stop> {
     if !patterns.iter().any(|pattern| pattern.contains('*')) {
         return Ok(glob::select(patterns, &[]));
@@ -183,24 +188,24 @@ async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, S
     Ok(topics)
 }
 
-/// What is said where no record was shown.
+/// Returns the message to show when no record was printed.
 fn nothing(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) -> String {
     match (seen, start) {
         (0, _) if before.is_some() => {
-            format!("There are no records from there to {}.", time_and_zone(before))
+            format!("There are no records between the start position and {}.", time_and_zone(before))
         }
-        (0, Start::Time(time)) => format!("There are no records from {} on.", time_and_zone(Some(time))),
-        (0, Start::Latest) => "There is nothing behind the end yet: -f waits for what comes.".to_owned(),
+        (0, Start::Time(time)) => format!("There are no records at or after {}.", time_and_zone(Some(time))),
+        (0, Start::Latest) => "There are no new records yet. Use -f to wait for them.".to_owned(),
         (0, Start::Earliest) => "There are no records.".to_owned(),
-        (0, _) => "There are no records from there on.".to_owned(),
+        (0, _) => "There are no records at or after the start position.".to_owned(),
         (seen, _) => {
-            format!("None of {} has that, back to {}.", count(seen, "record"), time_and_zone(oldest))
+            format!("No match in {}, searched back to {}.", count(seen, "record"), time_and_zone(oldest))
         }
     }
 }
 
 impl Printer<'_> {
-    /// A record by its schemas. What keeps it from being read so is told, once for each reason.
+    /// Decodes a record with its schemas. Warns once for each distinct decoding failure.
     async fn decode<'r>(&mut self, place: usize, record: &'r Record) -> DecodedRecord<'r> {
         let Some(decoder) = self.decoders.get_mut(place) else { return DecodedRecord::raw(record) };
         let decoded = decoder.decode(record).await;
@@ -208,13 +213,13 @@ impl Printer<'_> {
             let may_need_registry =
                 part == Part::Value && decoder.lacks_registry() && self.warnings.is_empty();
             let hint = may_need_registry && part.schema_of(record).is_some() && io::stderr().is_terminal();
-            let hint =
-                hint.then_some("it seems to name a schema: -X schema.registry.url=… says where that is");
+            let hint = hint
+                .then_some("it appears to have a schema id; pass the registry with -X schema.registry.url=…");
             let Some(why) = decoded.trouble(part).or(hint) else { continue };
             if self.warnings.len() < MAX_DECODING_WARNINGS && !self.warnings.iter().any(|told| told == why) {
                 let Record { partition, offset, .. } = record;
                 eprintln!(
-                    "warning: the {} at {partition}:{offset} is shown as it is: {}",
+                    "warning: cannot decode the {} at {partition}:{offset}: {}",
                     part.name(),
                     escape::line(why)
                 );
@@ -254,14 +259,14 @@ impl Printer<'_> {
                         Some(topic) => serde_json::to_string(&OfTopic { topic, record: decoded }),
                         None => serde_json::to_string(decoded),
                     };
-                    // By way of JSON, which decoded parts are.
+                    // Convert through JSON, because decoded keys and values are raw JSON.
                     let yaml = json.and_then(|json| serde_json::from_str::<serde_yaml::Value>(&json));
                     out.value(&yaml.map_err(Stop::because)?)?
                 }
                 (None, Output::Table | Output::Wide) => write_line(out, among_others, record)?,
                 (None, Output::Name) => {
-                    let advice = "--template '{key}\\n' writes keys alone.";
-                    return Err(Stop::advise("records have no names", advice));
+                    let advice = "To print only keys, use --template '{key}\\n'.";
+                    return Err(Stop::advise("-o name is not supported for records", advice));
                 }
             }
         }
@@ -274,7 +279,8 @@ impl Printer<'_> {
     }
 }
 
-/// `2026-03-01 14:30:00.000+01:00  3:4200  KEY  VALUE  (HEADERS)`, with the topic before the partition where there are several.
+/// Writes `2026-03-01 14:30:00.000+01:00 3:4200 KEY VALUE (HEADERS)`. If `topic` is given, it precedes the
+/// partition.
 fn write_line(out: &mut Out, topic: Option<&str>, record: &Record) -> io::Result<()> {
     let (dim, warn, end) =
         if out.has_colors() { (Style::Dim.code(), Style::Warn.code(), "\x1b[0m") } else { ("", "", "") };

@@ -19,28 +19,29 @@ pub const EXAMPLES: &str = "\
 Examples:
   kubectl get kafka,kafkanodepools,kafkatopics.kafka.strimzi.io,kafkausers.kafka.strimzi.io,secrets -o yaml \\
     | milena convert > milena.yaml
-  milena convert strimzi/ --cluster demo -n kafka        the KafkaCluster's name, and the namespace
-  milena convert server.properties -b old-kafka:9092     where the mirror reaches the source
+  milena convert strimzi/ --cluster demo -n kafka        set the KafkaCluster's name and namespace
+  milena convert server.properties -b old-kafka:9092     set the mirror's source address
   milena convert mm2.properties
   milena convert -b pkc-1.confluent.cloud:9092 --command-config client.properties --cluster demo
 
-It asks no cluster and changes nothing. Objects go to standard output, with the Secrets that they need; each line
-that is left out is named on standard error. --command-config and -X say how the mirror logs in at the source.";
+This command contacts no cluster and changes nothing. It prints the resources, including the Secrets
+that they need, to standard output, and lists every omitted field on standard error.
+--command-config and -X set how the mirror authenticates with the source.";
 
-/// Largest file that is read, in bytes.
+/// Maximum size of an input file, in bytes.
 const MAX_FILE_BYTES: u64 = 256 << 20;
-/// What is read of a folder.
+/// Extensions of the files that are read from a directory.
 const ENDINGS: &[&str] = &["yaml", "yml", "json", "properties"];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Strimzi's YAML, server.properties or mm2.properties: files, folders, or - [default: standard input]
+    /// Strimzi YAML, server.properties or mm2.properties: files, directories or - [default: standard input]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The same, as kubectl takes it
+    /// Same as FILE. Accepted for compatibility with kubectl
     #[arg(short = 'f', long = "filename", value_name = "FILE", hide = true)]
     named: Vec<PathBuf>,
-    /// The KafkaUser of Strimzi as which the mirror logs in [default: a super user, else milena-mirror]
+    /// Strimzi KafkaUser that the mirror authenticates as [default: a super user, otherwise milena-mirror]
     #[arg(long, alias = "login", value_name = "USER")]
     user: Option<String>,
 }
@@ -77,13 +78,13 @@ pub fn run(args: &Args, connect: &Connect, out: &mut Out) -> Done {
     out.flush()?;
     notes.iter().for_each(|note| eprintln!("{}", escape::line(&note.to_string())));
     if objects.is_empty() {
-        let advice = "It takes Strimzi's YAML, a server.properties or an mm2.properties: `milena convert --help` has examples.";
+        let advice = "Pass Strimzi YAML, server.properties or mm2.properties. Run `milena convert --help` for examples.";
         return Err(Stop::advise("there is nothing to convert", advice));
     }
     let left_out = notes.iter().filter(|note| note.is_left_out).count();
     let has_secrets = objects.iter().any(|object| object.get("kind").is_some_and(|kind| kind == "Secret"));
-    let secrets = if has_secrets { " Secrets are among the objects: keep them out of Git." } else { "" };
-    eprintln!("{}, {} left out.{secrets}", count(objects.len(), "object"), count(left_out, "field"));
+    let secrets = if has_secrets { " The output contains Secrets; do not commit it to Git." } else { "" };
+    eprintln!("{}, {} omitted.{secrets}", count(objects.len(), "object"), count(left_out, "field"));
     Ok(())
 }
 
@@ -99,7 +100,7 @@ fn print(objects: &[Value], out: &mut Out) -> io::Result<()> {
     }
 }
 
-/// Reads a file, standard input, or the files in and below a folder.
+/// Reads a file, standard input, or a directory recursively.
 fn read_path(path: &Path, inputs: &mut Vec<Input>) -> Done {
     if path == Path::new("-") {
         inputs.push(read("standard input".to_owned(), Ok(io::stdin().lock()))?);
@@ -118,7 +119,7 @@ fn read_path(path: &Path, inputs: &mut Vec<Input>) -> Done {
         let is_read = entry
             .extension()
             .is_some_and(|ending| ENDINGS.iter().any(|known| ending.eq_ignore_ascii_case(known)));
-        // A link may lead to a folder above.
+        // Skip symlinked directories, which could form a cycle.
         if !is_hidden && (if entry.is_dir() { !entry.is_symlink() } else { is_read }) {
             read_path(&entry, inputs)?;
         }
@@ -134,10 +135,7 @@ fn read(name: String, from: io::Result<impl Read>) -> Result<Input, Stop> {
     let mut bytes = Vec::new();
     match from.and_then(|from| from.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 <= MAX_FILE_BYTES => Ok(Input { name, bytes }),
-        Ok(_) => Err(Stop::because(format!(
-            "{name} is larger than the {} MiB that are read",
-            MAX_FILE_BYTES >> 20
-        ))),
+        Ok(_) => Err(Stop::because(format!("{name} exceeds the size limit of {} MiB", MAX_FILE_BYTES >> 20))),
         Err(error) => Err(Stop::because(format!("{name} cannot be read: {error}"))),
     }
 }

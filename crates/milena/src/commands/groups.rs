@@ -20,18 +20,18 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena groups                                      all groups, with their lag
-  milena groups describe billing                     the records at which it stands, since when, and why
-  milena groups describe billing --watch             the partitions that lag, again and again
+  milena groups                                      list all groups with their lag
+  milena groups describe billing                     show offsets, lag and the next records
+  milena groups describe billing --watch             keep showing the lagging partitions
   milena groups reset billing --to '2 hours ago' --dry-run
   milena groups reset billing --topic orders --to beginning
-  milena groups reset billing --topic orders:3 --by 1    skip one record, in partition 3 alone
+  milena groups reset billing --topic orders:3 --by 1    skip one record in partition 3
   milena groups delete billing";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
-    /// Which groups, where not all; * stands for anything
+    /// Groups to list; * is a wildcard [default: all]
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
@@ -42,13 +42,13 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show how far a group is in each partition, at which records it stands, and why
+    /// Show a group's offsets and lag per partition, its next unconsumed records, and why it is stalled
     Describe(describe::Args),
-    /// Have a group go on from another place; it must have no members. Shows what would change first
+    /// Reset the offsets of a group that has no active members. Shows the changes first
     Reset(reset::Args),
-    /// Delete groups with their committed offsets
+    /// Delete groups and their committed offsets
     Delete {
-        /// Which groups; * stands for anything
+        /// Groups to delete; * is a wildcard
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
         #[command(flatten)]
@@ -86,9 +86,9 @@ async fn list(patterns: &[String], still_after: StillAfter, cluster: &Cluster, o
     groups.retain(|group| patterns.is_empty() || wanted(&group.name));
     if groups.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         let which = match patterns.is_empty() {
-            true if cluster.hides_topics().await => " that you may see",
+            true if cluster.hides_topics().await => " that you can access",
             true => "",
-            false => " of that name",
+            false => " with a matching name",
         };
         eprintln!("There are no groups{which}.");
         return Ok(());
@@ -102,7 +102,8 @@ async fn list(patterns: &[String], still_after: StillAfter, cluster: &Cluster, o
     Ok(out.show(&groups, |listed| listed.group.name.clone(), groups_table)?)
 }
 
-/// Finds out how each group stands. A user may be allowed to list groups and not to see their offsets: the names are left then.
+/// Adds the lag to each group. If that fails, for example because the user may list groups but not read their
+/// offsets, warns and returns the groups without lag.
 pub async fn with_standing(
     groups: Vec<Group>,
     still_after: StillAfter,
@@ -114,7 +115,7 @@ pub async fn with_standing(
         still_after.group_watch().explain(cluster, &mut described).await
     };
     if let Err(error) = look.await {
-        eprintln!("warning: how groups stand is not known: {}", escape::line(&error.to_string()));
+        eprintln!("warning: cannot determine group lag: {}", escape::line(&error.to_string()));
     }
     let mut standings: HashMap<_, _> =
         described.into_iter().map(|it| (it.name, Standing::of(&it.progress))).collect();
@@ -123,14 +124,11 @@ pub async fn with_standing(
     groups.into_iter().map(listed).collect()
 }
 
-/// Groups with their lag. The lag in time and notes have columns once there is something to look at.
+/// Builds the table of groups. The BEHIND and NOTE columns appear only if a group needs attention.
 pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
     let note = |standing: &Standing| {
-        let still = standing
-            .reason
-            .as_ref()
-            .filter(|_| standing.stands_still)
-            .map(|why| format!("stands still in {why}"));
+        let still =
+            standing.reason.as_ref().filter(|_| standing.stands_still).map(|why| format!("stalled in {why}"));
         let begun = standing.begun.is_partly().then(|| standing.begun.to_string());
         begun.into_iter().chain(still).reduce(|begun, still| format!("{begun}; {still}"))
     };
@@ -172,13 +170,13 @@ async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut 
         return Err(milena_admin::Error::Missing(format!("group {name}")).into());
     }
     if names.is_empty() {
-        eprintln!("There are no groups of that name.");
+        eprintln!("There are no groups with a matching name.");
         return Ok(());
     }
     let shown = names.join(", ");
     confirm(
         leave.yes,
-        &format!("Delete {} with what they have committed: {shown}?", count(names.len(), "group")),
+        &format!("Delete {} and all committed offsets: {shown}?", count(names.len(), "group")),
     )?;
     super::tell(out, cluster.delete_groups(&names).await?, "group", "deleted")
 }

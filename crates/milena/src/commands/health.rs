@@ -26,7 +26,7 @@ pub struct Args {
 struct HealthReport {
     #[serde(flatten)]
     health: Health,
-    /// Whether rights keep all topics from the user.
+    /// Whether ACLs hide all topics from the user.
     topics_hidden: bool,
     standing_still: Vec<ListedGroup>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -38,7 +38,7 @@ struct HealthReport {
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let health = cluster.health().await?;
     let topics_hidden = health.partitions == 0 && cluster.hides_topics().await;
-    // Coordinators may be among what is offline, and the verdict is not to wait for them.
+    // Group coordinators may be offline too, and the report must not wait for them.
     let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
     let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
     let mut standing_still = with_standing(groups, args.still_after, cluster).await;
@@ -61,7 +61,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             report.mirrors.iter().try_for_each(|problem| out.say(&problem.to_string()))?;
         }
     }
-    // Scripts wait for this before they restart a broker: an application's group is not to hold them up.
+    // Scripts wait for success before they restart a broker, so a stalled consumer group does not fail the
+    // command.
     if ailing.is_empty() && report.mirrors.is_empty() && report.conditions.is_empty() {
         Ok(())
     } else {
@@ -77,25 +78,25 @@ impl HealthReport {
         let away = if health.missing.is_empty() {
             String::new()
         } else {
-            format!(", away: {}", ids(&health.missing))
+            format!(", down: {}", ids(&health.missing))
         };
         let running = format!("{brokers} running{away}");
         match (health.ailing.len(), self.standing_still.len()) {
             (0, _) if !self.conditions.is_empty() => {
-                format!("Not well: brokers report {}; {running}.", count(self.conditions.len(), "problem"))
+                format!("Unhealthy: brokers report {}; {running}.", count(self.conditions.len(), "problem"))
             }
             (0, _) if !self.mirrors.is_empty() => {
-                format!("Not well: {} not ready; {running}.", count(self.mirrors.len(), "mirror"))
+                format!("Unhealthy: {} not ready; {running}.", count(self.mirrors.len(), "mirror"))
             }
             _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
-            (0, 0) if away.is_empty() => format!("All is well: {brokers}, {partitions}."),
+            (0, 0) if away.is_empty() => format!("Healthy: {brokers}, {partitions}."),
             (0, 0) => format!(
-                "{} away, and no partition lacks a replica; {running}.",
+                "{} down, but no partition is under-replicated; {running}.",
                 count(health.missing.len(), "broker")
             ),
-            (0, 1) => format!("1 group stands still; {partitions} ok, {running}."),
-            (0, still) => format!("{still} groups stand still; {partitions} ok, {running}."),
-            (ailing, _) => format!("Not well: {ailing} of {partitions}; {running}."),
+            (0, 1) => format!("1 consumer group is stalled; {partitions} ok, {running}."),
+            (0, still) => format!("{still} consumer groups are stalled; {partitions} ok, {running}."),
+            (ailing, _) => format!("Unhealthy: {ailing} of {partitions}; {running}."),
         }
     }
 }
@@ -109,7 +110,7 @@ fn table(ailing: &[Ailing]) -> Table {
     for ailing in ailing {
         let state = match ailing.condition {
             Condition::Offline => Cell::styled("offline", Style::Bad),
-            Condition::ReadOnly => Cell::styled("too few in sync to write", Style::Bad),
+            Condition::ReadOnly => Cell::styled("under min ISR", Style::Bad),
             Condition::RemoteUnavailable => Cell::styled("tiered records unavailable", Style::Bad),
             Condition::UnderReplicated => Cell::styled("under-replicated", Style::Warn),
         };

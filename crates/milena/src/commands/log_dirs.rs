@@ -12,12 +12,12 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Show how much each topic takes, the largest first
+    /// Show the size of each topic, largest first
     #[arg(long)]
     by_topic: bool,
 }
 
-/// What a topic takes on all brokers.
+/// The disk usage of a topic, summed over all brokers.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Topic {
@@ -31,13 +31,14 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     if args.by_topic {
         return by_topic(&dirs, out);
     }
-    // What a cluster keeps that can be brought back takes room, too. Apache Kafka keeps none.
+    // Soft-deleted topics also use disk space. Apache Kafka has none.
     let deleted = cluster.deleted_topics_by_broker().await.unwrap_or_default();
-    // Brokers that have died have directories, too.
+    // Brokers that are down also get a row.
     let (topics, brokers) = (cluster.topics().await?, cluster.brokers().await?);
     let away = cluster.brokers_away(&topics, &brokers).await;
     let table = |dirs: &[LogDir], _| {
-        let mut table = Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">TOTAL"]);
+        let mut table =
+            Table::new(&[">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">USED", ">FREE", ">TOTAL"]);
         for dir in dirs {
             let state = match &dir.error {
                 None => Cell::styled("ok", Style::Good),
@@ -57,7 +58,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let used: i64 = topics.iter().map(|topic| topic.bytes).sum();
             if used > 0 {
                 let none = || Cell::maybe(None::<String>);
-                let state = Cell::styled("can be brought back", Style::Warn);
+                let state = Cell::styled("restorable", Style::Warn);
                 table.row([
                     (*broker).into(),
                     "deleted topics".into(),
@@ -73,7 +74,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             brokers.iter().map(|broker| broker.id).filter(|id| dirs.iter().all(|dir| dir.broker != *id));
         for broker in silent.chain(away.iter().copied()) {
             let unknown = || Cell::maybe(None::<i32>);
-            let away = Cell::styled("away", Style::Bad);
+            let away = Cell::styled("down", Style::Bad);
             table.row([broker.into(), unknown(), away, unknown(), unknown(), unknown(), unknown()]);
         }
         table

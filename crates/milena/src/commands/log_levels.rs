@@ -14,35 +14,35 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena log-levels                                  the level of each module, on every broker
+  milena log-levels                                  list the levels on every broker
   milena log-levels --broker 1 milena_broker.api=debug
-  milena log-levels root=warn                        all modules without a level of their own
+  milena log-levels root=warn                        set the default for all modules
   milena log-levels --unset milena_broker.api
   milena log-levels --operator milena_operator.cluster=debug
 
-A level holds until its broker starts again; the operator's until it is unset.";
+A broker keeps a level until it restarts. The operator keeps a level until you unset it.";
 
-/// The levels by Kafka's names.
+/// The log levels, as Kafka names them.
 const LOG_LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Modules and their new levels: error, warn, info, debug or trace
+    /// New level for a module: error, warn, info, debug or trace
     #[arg(value_name = "MODULE=LEVEL", value_parser = module_level)]
     levels: Vec<(String, String)>,
-    /// Only these brokers; else all that run
+    /// Brokers to show or change [default: all running brokers]
     #[arg(long, value_name = "N", value_delimiter = ',')]
     broker: Vec<i32>,
-    /// A module that is to lose its own level
+    /// Remove the level of this module, so that it inherits one
     #[arg(long, value_name = "MODULE")]
     unset: Vec<String>,
-    /// The operator's levels, in place of the brokers'
+    /// Show or change the operator's levels instead of the brokers'
     #[arg(long, conflicts_with = "broker")]
     pub operator: bool,
 }
 
 impl Args {
-    /// New levels by module; none for a module that is to lose its own.
+    /// Returns the new level of each module, or `None` for a module to unset.
     fn changes(&self) -> BTreeMap<String, Option<String>> {
         let set = self.levels.iter().cloned().map(|(module, level)| (module, Some(level)));
         set.chain(self.unset.iter().map(|module| (module.clone(), None))).collect()
@@ -57,9 +57,9 @@ struct ModuleLevel {
 }
 
 fn module_level(text: &str) -> Result<(String, String), String> {
-    let (module, level) = pair(text).map_err(|_| "MODULE=LEVEL is expected, such as root=debug")?;
+    let (module, level) = pair(text).map_err(|_| "expected MODULE=LEVEL, such as root=debug")?;
     let level = LOG_LEVELS.iter().find(|known| known.eq_ignore_ascii_case(level.trim()));
-    Ok((module, (*level.ok_or("a level is error, warn, info, debug or trace")?).to_owned()))
+    Ok((module, (*level.ok_or("the level must be error, warn, info, debug or trace")?).to_owned()))
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
@@ -78,7 +78,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     Ok(())
 }
 
-/// Changes the operator's levels, and shows those that are set beyond the ones of its start.
+/// Changes the operator's log levels, and prints those that override its startup levels.
 pub async fn run_for_operator(args: &Args, connect: &Connect, out: &mut Out) -> Done {
     let levels =
         operator::change_levels(&api_server(connect)?, connect.namespace.as_deref(), args.changes()).await?;

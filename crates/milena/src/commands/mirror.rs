@@ -14,47 +14,48 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena mirror                          which mirrors there are, and how far behind
-  milena mirror describe old-kafka -w    topic by topic, anew every two seconds
-  milena mirror cut old-kafka            this cluster takes the records from now on
-  milena mirror back old-kafka           the source does again; or a cut that waits is called off
-  milena mirror cut --without-source     the source is lost: go on with the records that are here
+  milena mirror                             list mirrors and their lag
+  milena mirror describe old-kafka -w       show the lag per topic every 2 seconds
+  milena mirror cutover old-kafka           make this cluster the one that accepts writes
+  milena mirror failback old-kafka          return to the source, or cancel a pending cutover
+  milena mirror cutover --without-source    the source is lost: continue with the records here
 
-It asks the Milena that has the KafkaMirror, not the source. The name may be left out where there is one mirror.";
+Connect to the Milena cluster that has the KafkaMirror, not to the source. If there is only one
+mirror, you can omit its name.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Which mirror is listed [default: all]
+    /// Mirror to list [default: all]
     #[arg(value_name = "MIRROR")]
     name: Option<String>,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show how far behind each topic is, and what is not well
+    /// Show a mirror's conditions and the lag of each topic
     #[command(visible_alias = "status")]
     Describe {
-        /// Which mirror [default: all]
+        /// Mirror to describe [default: all]
         #[arg(value_name = "MIRROR")]
         name: Option<String>,
-        /// Show it anew every two seconds
+        /// Refresh every 2 seconds
         #[arg(short, long)]
         watch: bool,
     },
-    /// Have this cluster take the records, and wait until it does
+    /// Switch writes from the source to this cluster, and wait for completion
     #[command(alias = "cut")]
     Cutover {
         #[command(flatten)]
         order: cut::Args,
-        /// For disasters: do not wait for the records that only the source has
+        /// For disaster recovery: do not wait for records that only the source has
         #[arg(long)]
         without_source: bool,
         #[command(flatten)]
         leave: Leave,
     },
-    /// Have the source take the records again, and wait until it does
+    /// Switch writes back to the source, and wait for completion
     #[command(alias = "back")]
     Failback(cut::Args),
 }
@@ -71,9 +72,9 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
 }
 
-const NO_MIRRORS: &str = "There is no mirror: a KafkaMirror makes one, and `milena convert` prints that.";
+const NO_MIRRORS: &str = "There is no mirror. Create a KafkaMirror; `milena convert` can generate one.";
 
-/// The mirror of that name, or all.
+/// Returns the mirror with this name, or all mirrors if `name` is `None`.
 async fn find(name: Option<&str>, cluster: &Cluster) -> Result<Vec<Mirror>, Stop> {
     let all = cluster.mirrors().await?;
     let Some(name) = name else { return Ok(all) };
@@ -82,7 +83,7 @@ async fn find(name: Option<&str>, cluster: &Cluster) -> Result<Vec<Mirror>, Stop
         None if all.is_empty() => Err(Stop::advise(format!("there is no mirror {name}"), NO_MIRRORS)),
         None => Err(Stop::advise(
             format!("there is no mirror {name}"),
-            format!("These are there: {}.", names(&all)),
+            format!("Available mirrors: {}.", names(&all)),
         )),
     }
 }

@@ -29,47 +29,49 @@ Examples:
   milena produce orders --key customer-7 --header source=shell <<< hello
   milena produce orders --key-separator : users.txt  lines like KEY:VALUE
   milena produce orders --json < orders.json         lines like {\"key\": \"a\", \"value\": {\"total\": 3}}
-  milena produce copy --json --by-key < orders.json  the key chooses the partition, whatever a line says
+  milena produce copy --json --by-key < orders.json  partition by key, ignoring \"partition\"
   milena produce images --whole a.png b.png          each file is one value
 
-A line of --json can have key, value, headers, partition and timestamp. Text is taken as it is and other JSON
-as it is written; null is null, and bytes that are no text are base64 in keyBase64 and valueBase64.
+With --json, a line can have the fields key, value, headers, partition and timestamp. A string is
+written without its quotes, null is a null key or value, and other JSON is written verbatim. For
+binary data, use keyBase64 and valueBase64.
 
-Where the schema registry has the subject TOPIC-value or TOPIC-key, that part is JSON, and is written by the
-subject's latest schema: Avro, JSON Schema or Protobuf. -X schema.registry.url=… names another registry.";
+If the schema registry has the subject TOPIC-value or TOPIC-key, that part must be JSON. It is
+encoded with the subject's latest schema (Avro, JSON Schema or Protobuf). To use another registry,
+pass -X schema.registry.url=….";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Which topic
+    /// Topic to write to
     topic: String,
-    /// Files to read; else standard input
+    /// Files to read [default: standard input]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Each line is a record as JSON
+    /// Parse each line as a JSON record
     #[arg(long, conflicts_with_all = ["key_separator", "whole"])]
     json: bool,
-    /// Each file is the value of one record
+    /// Write each file as the value of one record
     #[arg(long, requires = "files", conflicts_with = "key_separator")]
     whole: bool,
-    /// What stands between key and value on each line; \t is a tab
+    /// Separator between the key and the value on each line; \t is a tab
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key")]
     key_separator: Option<String>,
-    /// The key of every record
+    /// Key for every record
     #[arg(short, long)]
     key: Option<String>,
-    /// A header of every record
+    /// Header to add to every record
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     header: Vec<(String, String)>,
-    /// The partition of every record; else it depends on the key
+    /// Partition for every record [default: chosen by key]
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
-    /// Leave the partition to the key, where lines of --json name one: the topic may have fewer
+    /// With --json, ignore the partition field and partition by key. Useful if the topic has fewer partitions
     #[arg(long, requires = "json", conflicts_with = "partition")]
     by_key: bool,
-    /// How batches are compressed: none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, value_name = "CODEC", default_value = "none", value_parser = codec)]
     compression: Compression,
-    /// Be content once the leader alone has a record
+    /// Wait only for the leader's acknowledgment (acks=1)
     #[arg(long)]
     leader_only: bool,
     #[command(flatten)]
@@ -77,14 +79,16 @@ pub struct Args {
 }
 
 fn codec(name: &str) -> Result<Compression, String> {
-    Compression::from_name(name).ok_or_else(|| "none, gzip, snappy, lz4 or zstd is expected".to_owned())
+    Compression::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
-/// `names_registry`: whether the command line names a schema registry.
+/// Runs the command. `names_registry` is true if the command line sets `schema.registry.url`.
 pub async fn run(args: Args, cluster: &Cluster, names_registry: bool, out: &mut Out) -> Done {
     let options = Options { leader_only: args.leader_only, codec: args.compression.into() };
     let mut writer = Writer::new(cluster, &args.topic, options).await.map_err(|error| match error {
-        Error::Missing(_) => Stop::advise(error, format!("`milena topics create {}` makes it.", args.topic)),
+        Error::Missing(_) => {
+            Stop::advise(error, format!("Create it with `milena topics create {}`.", args.topic))
+        }
         error => error.into(),
     })?;
     let mut written = Vec::new();
@@ -111,7 +115,7 @@ impl Args {
         written: &mut Vec<Written>,
     ) -> Done {
         if self.files.is_empty() && io::stdin().is_terminal() {
-            eprintln!("Each line becomes a record. Ctrl-D ends.");
+            eprintln!("Each line becomes a record. Press Ctrl-D to finish.");
         }
         let mut progress = Progress::new(true);
         let mut lines = lines::read(self.files.clone());
@@ -133,12 +137,12 @@ impl Args {
                 Ok(None) => {}
                 Err(stop) if number == 1 => return Err(stop),
                 Err(stop) => {
-                    // The same lines are written, whether they trickle in or not.
+                    // Flush, so that the set of written lines does not depend on how fast the input arrived.
                     writer.flush().await?;
-                    return Err(stop.with_advice("The lines before it are written."));
+                    return Err(stop.with_advice("All earlier lines were written."));
                 }
             }
-            // What is typed or trickles in is written at once.
+            // Flush when no input is waiting, so that typed or slow input is written immediately.
             if lines.is_empty() {
                 written.extend(writer.flush().await?);
                 progress.tell(|| format!("{number} records written"));
@@ -151,7 +155,7 @@ impl Args {
     fn explain_refusal(&self, error: Error) -> Stop {
         match error {
             Error::Missing(_) if self.json && self.partition.is_none() && !self.by_key => {
-                Stop::advise(error, "--by-key leaves the partition to the key, whatever a line says.")
+                Stop::advise(error, "Use --by-key to ignore the partition field and partition by key.")
             }
             error => error.into(),
         }
@@ -159,7 +163,7 @@ impl Args {
 
     fn parse(&self, line: &[u8]) -> Result<Line, String> {
         if self.json {
-            let text = str::from_utf8(line).map_err(|_| "JSON is UTF-8".to_owned())?;
+            let text = str::from_utf8(line).map_err(|_| "the line is not valid UTF-8".to_owned())?;
             let mut line = json_line::parse(text)?;
             let record = &mut line.record;
             record.partition = self.partition.or(record.partition.filter(|_| !self.by_key));
@@ -174,7 +178,7 @@ impl Args {
         let place = line.windows(separator.len().max(1)).position(|bytes| bytes == separator.as_bytes());
         let (key, rest) = place
             .and_then(|place| line.split_at_checked(place))
-            .ok_or_else(|| format!("there is no {separator:?} after a key"))?;
+            .ok_or_else(|| format!("the key separator {separator:?} is missing"))?;
         let value = rest.get(separator.len()..).unwrap_or_default();
         Ok(self.record(Some(Bytes::copy_from_slice(key)), Some(Bytes::copy_from_slice(value))))
     }
@@ -196,7 +200,7 @@ impl Args {
     }
 }
 
-/// Where the records lie, for programs; how many they are, for people.
+/// Prints the offsets of the written records as JSON or YAML, or their count on a terminal.
 fn report(topic: &str, written: &[Written], out: &mut Out) -> Done {
     if matches!(out.format(), Output::Json | Output::Yaml) {
         return Ok(out.show(written, |_| String::new(), |_, _| Table::new(&[]))?);

@@ -13,14 +13,14 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena quotas                                      what users and clients may do in a second
+  milena quotas                                      list all quotas
   milena quotas set user/alice producer_byte_rate=10MiB
   milena quotas set user/alice,client/app consumer_byte_rate=1048576
-  milena quotas set 'client/*' request_percentage=50 each client that has none of its own
+  milena quotas set 'client/*' request_percentage=50 set the default for all clients
   milena quotas unset user/alice producer_byte_rate
 
-Limits are producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate; in Apache Kafka
-of an ip/ADDRESS connection_creation_rate.";
+The quotas are producer_byte_rate, consumer_byte_rate, request_percentage and
+controller_mutation_rate. Apache Kafka also supports connection_creation_rate for ip/ADDRESS.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -30,19 +30,21 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Limit a user, a client, or a client of a user
+    /// Set quotas for a user, a client id, or a combination of both
     Set {
-        /// Whose: user/NAME, client/NAME, or both with a comma between
+        /// Quota entity: user/NAME, client/NAME, or both separated by a comma
+        #[arg(value_name = "ENTITY")]
         of: QuotaOwner,
-        /// Limits and their values
+        /// Quotas and their values
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = limit)]
         limits: Vec<(String, f64)>,
     },
-    /// Take limits away
+    /// Remove quotas
     Unset {
-        /// Whose: user/NAME, client/NAME, or both with a comma between
+        /// Quota entity: user/NAME, client/NAME, or both separated by a comma
+        #[arg(value_name = "ENTITY")]
         of: QuotaOwner,
-        /// Which
+        /// Quotas to remove
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -69,7 +71,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
 async fn list(cluster: &Cluster, out: &mut Out) -> Done {
     let quotas = cluster.quotas().await?;
     if quotas.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
-        eprintln!("Nobody has a quota.");
+        eprintln!("No quotas are set.");
         return Ok(());
     }
     let table = |quotas: &[Quotas], _| {

@@ -1,4 +1,4 @@
-//! `milena rights`
+//! `milena acls`
 
 use clap::Subcommand;
 use milena_admin::{Cluster, Operation, Pattern, ResourceKind, Right, RightFilter};
@@ -12,24 +12,24 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena rights                                      who may do what
-  milena rights --user User:alice
-  milena rights --on topic/orders                    those that apply to a topic
-  milena rights allow User:alice read,describe topic/orders
-  milena rights allow User:alice read 'group/billing-*'
-  milena rights deny 'User:*' delete 'topic/*'
-  milena rights remove User:alice all topic/orders
+  milena acls                                        list all ACLs
+  milena acls --principal User:alice
+  milena acls --resource topic/orders                list the ACLs that apply to a topic
+  milena acls allow User:alice read,describe topic/orders
+  milena acls allow User:alice read 'group/billing-*'
+  milena acls deny 'User:*' delete 'topic/*'
+  milena acls remove User:alice all topic/orders
 
-Rights are for topic/NAME, group/NAME, transactional-id/NAME and cluster. A name that ends in * stands for
-all that begin so.";
+A resource is topic/NAME, group/NAME, transactional-id/NAME or cluster. A name that ends in * is a
+prefix pattern.";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
-    /// Only those of a user, like User:alice
+    /// List only the ACLs of this principal, such as User:alice
     #[arg(long, alias = "user", value_name = "PRINCIPAL", value_parser = principal)]
     principal: Option<String>,
-    /// Only those that apply to this, like topic/orders
+    /// List only the ACLs that apply to this resource, such as topic/orders
     #[arg(long, alias = "on", value_name = "RESOURCE", value_parser = target)]
     resource: Option<Target>,
     #[command(subcommand)]
@@ -38,11 +38,11 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Grant rights
+    /// Add ACLs that allow operations
     Allow(Named),
-    /// Deny what others grant
+    /// Add ACLs that deny operations, overriding any that allow them
     Deny(Named),
-    /// Take rights and denials away
+    /// Remove allow and deny ACLs
     Remove {
         #[command(flatten)]
         named: Named,
@@ -53,21 +53,21 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct Named {
-    /// Who, like User:alice; User:* is everybody
+    /// Principal, such as User:alice. User:* matches every user
     #[arg(value_parser = principal)]
     principal: String,
-    /// What may be done, separated by commas: read, write, describe, create, delete, alter, all, …
+    /// Comma-separated operations: read, write, describe, create, delete, alter, all, …
     #[arg(value_delimiter = ',', value_parser = operation, required = true, num_args = 1)]
     operations: Vec<Operation>,
-    /// With what: topic/NAME, group/NAME, transactional-id/NAME or cluster
-    #[arg(value_name = "OF", value_parser = target)]
+    /// Resource: topic/NAME, group/NAME, transactional-id/NAME or cluster
+    #[arg(value_name = "RESOURCE", value_parser = target)]
     of: Target,
-    /// From which host alone
+    /// Client host that the ACL applies to [default: any]
     #[arg(long, default_value = "*", hide_default_value = true)]
     host: String,
 }
 
-/// What a right is for.
+/// The resource pattern of an ACL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Target {
     kind: ResourceKind,
@@ -78,14 +78,14 @@ struct Target {
 fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(text.to_owned()),
-        _ => Err("a principal is like User:alice".to_owned()),
+        _ => Err("expected a principal such as User:alice".to_owned()),
     }
 }
 
 fn operation(text: &str) -> Result<Operation, String> {
     let wrong = || {
         let names: Vec<&str> = Operation::ALL.iter().map(|operation| operation.name()).collect();
-        format!("there are {}", names.join(", "))
+        format!("expected one of {}", names.join(", "))
     };
     let named = |operation: &Operation| operation.name().eq_ignore_ascii_case(text);
     Operation::ALL.iter().copied().find(named).ok_or_else(wrong)
@@ -96,11 +96,11 @@ fn target(text: &str) -> Result<Target, String> {
         let name = "kafka-cluster".to_owned();
         return Ok(Target { kind: ResourceKind::Cluster, pattern: Pattern::Literal, name });
     }
-    let wrong = || "topic/NAME, group/NAME, transactional-id/NAME or cluster is expected".to_owned();
+    let wrong = || "expected topic/NAME, group/NAME, transactional-id/NAME or cluster".to_owned();
     let (kind, name) = text.split_once('/').ok_or_else(wrong)?;
     let kind = ResourceKind::ALL.iter().copied().find(|known| known.name() == kind).ok_or_else(wrong)?;
     let (pattern, name) = match name.strip_suffix('*') {
-        // Of all names Kafka keeps the star.
+        // Kafka stores the wildcard for all names as the literal name `*`.
         Some("") | None => (Pattern::Literal, name),
         Some(prefix) => (Pattern::Prefixed, prefix),
     };
@@ -128,7 +128,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let (kind, name) = args.resource.map(|target| (target.kind, target.name)).unzip();
             let rights = cluster.rights(&RightFilter { principal: args.principal, kind, name }).await?;
             if rights.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
-                eprintln!("No rights are granted.");
+                eprintln!("No ACLs found.");
                 return Ok(());
             }
             Ok(out.show(&rights, describe, |rights, _| table(rights))?)
@@ -147,12 +147,12 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
                     && (all || named.operations.contains(&right.operation))
             });
             if rights.is_empty() {
-                eprintln!("There are no such rights.");
+                eprintln!("No matching ACLs found.");
                 return Ok(());
             }
             out.table(&table(&rights))?;
             out.flush()?;
-            confirm(leave.yes, &format!("Remove {}?", count(rights.len(), "right")))?;
+            confirm(leave.yes, &format!("Remove {}?", count(rights.len(), "ACL")))?;
             cluster.remove_rights(&rights).await?;
             Ok(out.say("removed")?)
         }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_rights_are_for() {
+    fn parses_resources_operations_and_principals() {
         let told = |text: &str| target(text).map(|target| (target.kind, target.pattern, target.name));
         assert_eq!(told("topic/a"), Ok((ResourceKind::Topic, Pattern::Literal, "a".to_owned())));
         assert_eq!(told("topic/*"), Ok((ResourceKind::Topic, Pattern::Literal, "*".to_owned())));

@@ -26,22 +26,22 @@ pub use files::subject_and_version;
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena schemas                                     subjects, each by its latest version
-  milena schemas register orders-value order.avsc    the next version, unless it would break readers
-  milena schemas check orders-value order.avsc       whether it would; nothing is changed
-  milena schemas check schemas.yaml                  the same of KafkaSchema objects
-  milena schemas describe orders-value               its versions, and the topics and groups that use them
-  milena schemas diff orders-value                   the last two versions side by side
+  milena schemas                                     list subjects with their latest version
+  milena schemas register orders-value order.avsc    register a version if it is compatible
+  milena schemas check orders-value order.avsc       check compatibility without registering
+  milena schemas check schemas.yaml                  check KafkaSchema resources
+  milena schemas describe orders-value               show versions, topics and groups
+  milena schemas diff orders-value                   compare the last two versions
   milena schemas show orders-value --version 1
   milena schemas compatibility orders-value full
   milena schemas -X schema.registry.url=http://registry:8081
 
-The subject of a topic's values is TOPIC-value, that of its keys TOPIC-key.";
+A topic's values use the subject TOPIC-value, and its keys use TOPIC-key.";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
-    /// Which subjects, where not all; * stands for anything
+    /// Subjects to list; * is a wildcard [default: all]
     #[arg(value_name = "SUBJECT")]
     subjects: Vec<String>,
     #[command(subcommand)]
@@ -53,55 +53,56 @@ enum Action {
     /// Show the versions of a subject, and the topics, groups and schemas that use them
     #[command(visible_alias = "uses", alias = "versions")]
     Describe {
-        /// Which subject
+        /// Subject to describe
         subject: String,
     },
     /// Print a schema
     Show {
-        /// Its subject
+        /// Subject of the schema
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
-        /// Its version; else the latest
+        /// Version of the subject [default: latest]
         #[arg(long, value_name = "N", value_parser = version, conflicts_with = "id")]
         version: Option<i32>,
-        /// Its id, which records carry
+        /// Schema id, as stored in records
         #[arg(long, value_name = "N")]
         id: Option<i32>,
     },
     /// Show two versions side by side
     Diff {
-        /// Which subject
+        /// Subject to compare
         subject: String,
-        /// Two versions or files; one is compared with the latest version; else the last two
+        /// Two versions or files. A single one is compared with the latest version [default: the last two
+        /// versions]
         #[arg(value_name = "VERSION|FILE", num_args = 0..=2)]
         sides: Vec<String>,
     },
-    /// Make a schema the next version of a subject
+    /// Register a schema as the next version of a subject
     #[command(alias = "create")]
     Register {
-        /// Which subject
+        /// Subject to register under
         subject: String,
-        /// The schema; else standard input
+        /// Schema file [default: standard input]
         #[arg(default_value = "-", hide_default_value = true)]
         file: PathBuf,
         #[command(flatten)]
         options: SchemaOptions,
     },
-    /// Say whether schemas would be taken, and if not why; change nothing
+    /// Check whether the registry would accept schemas, without registering them
     Check(check::Args),
-    /// Show or set which changes a subject takes, or the registry by default
+    /// Show or set the compatibility level of a subject, or the registry's default
     Compatibility(PolicyArgs),
-    /// Show or set whether a subject, or the registry, takes changes: READWRITE, READONLY or IMPORT
+    /// Show or set the mode of a subject or the registry: READWRITE, READONLY or IMPORT
     Mode(PolicyArgs),
     /// Delete subjects, or one version
     Delete {
-        /// Which subjects; * stands for anything
+        /// Subjects to delete; * is a wildcard
         #[arg(required = true, value_name = "SUBJECT")]
         subjects: Vec<String>,
-        /// This version alone
+        /// Delete only this version
         #[arg(long, value_name = "N", value_parser = version)]
         version: Option<i32>,
-        /// For good: records that carry its id cannot be read any more
+        /// Delete permanently. Records that use these schemas can no longer be decoded
         #[arg(long)]
         permanent: bool,
         #[command(flatten)]
@@ -111,23 +112,23 @@ enum Action {
 
 #[derive(Debug, clap::Args)]
 struct PolicyArgs {
-    /// Which subject; else the registry
+    /// Subject [default: the whole registry]
     subject: Option<String>,
-    /// What it is to be
+    /// New value
     value: Option<String>,
-    /// Put it back: a subject's to the registry's
+    /// Reset the value. A subject then inherits the registry's value
     #[arg(long, conflicts_with = "value")]
     unset: bool,
 }
 
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
-/// The number of a version, or `latest`, which the registry also calls -1.
+/// Parses a version number, or `latest`, which the registry represents as -1.
 pub fn version(text: &str) -> Result<i32, String> {
     match text.trim_start_matches(['v', 'V']).parse() {
         Ok(number @ 1..) => Ok(number),
         _ if text.eq_ignore_ascii_case("latest") => Ok(-1),
-        _ => Err("a version is a number from 1 on, or latest".to_owned()),
+        _ => Err("expected a positive version number or latest".to_owned()),
     }
 }
 
@@ -156,7 +157,8 @@ pub async fn run(args: Args, place: &Connect, out: &mut Out) -> Done {
     }
 }
 
-/// The registry, and its cluster. A registry that is named needs none, and gets one only where that is named, too.
+/// Returns the registry and its cluster. If `schema.registry.url` is set, connects to a cluster only if the
+/// command uses one and the user named one.
 async fn reach_registry(place: &Connect, wants_cluster: bool) -> Result<(Registry, Option<Cluster>), Stop> {
     let properties = read_properties(place)?;
     if let Some(registry) = named_registry(&properties)? {
@@ -170,7 +172,7 @@ async fn reach_registry(place: &Connect, wants_cluster: bool) -> Result<(Registr
     Ok((registry, Some(cluster)))
 }
 
-/// The subjects that patterns mean, of which each has to mean one.
+/// Expands patterns to subject names. Fails if a pattern matches nothing.
 async fn select(registry: &Registry, patterns: &[String], deleted: bool) -> Result<Vec<String>, Stop> {
     let names = registry.subject_names(deleted).await?;
     let finds_none = |pattern: &&String| !names.iter().any(|name| glob::matches(pattern, name));
@@ -185,7 +187,7 @@ async fn list(registry: &Registry, patterns: &[String], out: &mut Out) -> Done {
     let subjects = registry.subjects(&select(registry, patterns, false).await?).await?;
     if subjects.is_empty() && out.writes_tables() {
         eprintln!(
-            "There are no subjects that you may see: `milena schemas register SUBJECT FILE` makes one."
+            "There are no subjects that you can access. Create one with `milena schemas register SUBJECT FILE`."
         );
         return Ok(());
     }
@@ -229,8 +231,12 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
         |typed: &str| known.iter().copied().find(|it| it.eq_ignore_ascii_case(&typed.replace('-', "_")));
     let (subject, value) = match (args.subject.as_deref(), args.value.as_deref()) {
         (subject, Some(typed)) => {
-            let wrong =
-                || Stop::advise(format!("{typed} is no {name}"), format!("There are {}.", known.join(", ")));
+            let wrong = || {
+                Stop::advise(
+                    format!("invalid {name}: {typed}"),
+                    format!("Valid values: {}.", known.join(", ")),
+                )
+            };
             (subject, Some(value_of(typed).ok_or_else(wrong)?))
         }
         (Some(typed), None) if !args.unset && value_of(typed).is_some() => (None, value_of(typed)),
@@ -242,7 +248,7 @@ async fn policy(registry: &Registry, policy: Policy, args: PolicyArgs, out: &mut
     }
     let now = registry.policy(policy, subject).await?;
     if let Some(subject) = subject.filter(|_| now.is_inherited && !changes) {
-        // A value with a typing error is not to pass for a subject.
+        // Check that the subject exists, so that a mistyped value is not mistaken for a subject.
         registry.version_numbers(subject, true).await?;
     }
     if !out.writes_tables() {
@@ -262,7 +268,7 @@ async fn delete(
 ) -> Done {
     let mut doomed = Vec::new();
     for subject in select(registry, patterns, permanent).await? {
-        // By its number: once the latest is soft-deleted, another one is the latest.
+        // Resolve `latest` to a number first, because a soft delete changes which version is the latest.
         let number = match version {
             Some(_) => Some(registry.version(&subject, version).await?.version),
             None => None,
@@ -272,9 +278,9 @@ async fn delete(
     }
     let names: Vec<&str> = doomed.iter().map(|(name, ..)| name.as_str()).collect();
     let effect = if permanent {
-        "for good? Records of these schemas cannot be read any more."
+        "permanently? Records that use these schemas can no longer be decoded."
     } else {
-        "softly? Records stay readable."
+        "(soft delete)? Existing records can still be decoded."
     };
     confirm(leave.yes, &format!("Delete {} {effect}", names.join(", ")))?;
     for (name, subject, number) in doomed {

@@ -1,4 +1,4 @@
-//! `milena settings`
+//! `milena configs`
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,24 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena settings topic/orders                       all settings of a topic, with their defaults
-  milena settings topic/orders retention.ms          one, and what it does
-  milena settings broker/0 --changed                 what is not as it is by default
-  milena settings set topic/orders retention.ms=7d segment.bytes=512MiB
-  milena settings unset brokers log.retention.ms
+  milena configs topic/orders                        list a topic's configs and their defaults
+  milena configs topic/orders retention.ms           show one config with its documentation
+  milena configs broker/0 --changed                  list the configs that were set explicitly
+  milena configs set topic/orders retention.ms=7d segment.bytes=512MiB
+  milena configs unset brokers log.retention.ms
 
-Settings belong to topic/NAME, broker/ID, brokers (all of them together) or group/NAME.";
+A resource is topic/NAME, broker/ID, brokers (the cluster-wide defaults) or group/NAME.";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
-    /// Whose settings: topic/NAME, broker/ID, brokers or group/NAME
-    #[arg(value_name = "OF", value_parser = resource, required = true)]
+    /// Resource: topic/NAME, broker/ID, brokers or group/NAME
+    #[arg(value_name = "RESOURCE", value_parser = resource, required = true)]
     of: Option<Resource>,
-    /// Which, where not all
-    #[arg(value_name = "SETTING")]
+    /// Configs to show [default: all]
+    #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// Only those that somebody has set
+    /// Show only configs that were set explicitly
     #[arg(long)]
     changed: bool,
     #[command(subcommand)]
@@ -39,29 +39,29 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Change settings, and leave the others
+    /// Set configs. Other configs keep their values
     Set {
-        /// Whose settings: topic/NAME, broker/ID, brokers or group/NAME
-        #[arg(value_name = "OF", value_parser = resource)]
+        /// Resource: topic/NAME, broker/ID, brokers or group/NAME
+        #[arg(value_name = "RESOURCE", value_parser = resource)]
         of: Resource,
-        /// Settings and their new values; times and sizes may have units, like 7d and 1GiB
+        /// Configs and their new values. Durations and sizes can have units, such as 7d or 1GiB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
         values: Vec<(String, String)>,
     },
-    /// Put settings back to their defaults
+    /// Reset configs to their defaults
     Unset {
-        /// Whose settings: topic/NAME, broker/ID, brokers or group/NAME
-        #[arg(value_name = "OF", value_parser = resource)]
+        /// Resource: topic/NAME, broker/ID, brokers or group/NAME
+        #[arg(value_name = "RESOURCE", value_parser = resource)]
         of: Resource,
-        /// Which
+        /// Configs to reset
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
 }
 
-/// `topic/orders`, `broker/0`, `brokers`, `group/billing`
+/// Parses `topic/orders`, `broker/0`, `brokers` or `group/billing`.
 fn resource(text: &str) -> Result<Resource, String> {
-    let wrong = || "topic/NAME, broker/ID, brokers or group/NAME is expected".to_owned();
+    let wrong = || "expected topic/NAME, broker/ID, brokers or group/NAME".to_owned();
     match text.split_once('/') {
         None if text == "brokers" => Ok(Resource::Brokers),
         Some(("topic", name)) if !name.is_empty() => Ok(Resource::Topic(name.to_owned())),
@@ -83,15 +83,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         }
     };
     cluster.change_settings(&of, &changes).await?;
-    Ok(out.say(&format!("settings of {of} changed"))?)
+    Ok(out.say(&format!("configs of {of} changed"))?)
 }
 
 async fn show(of: Resource, names: &[String], changed: bool, cluster: &Cluster, out: &mut Out) -> Done {
     let mut settings = cluster.settings_with_defaults(&of).await?;
     for name in names {
         if !settings.iter().any(|setting| setting.name == *name) {
-            let advice = "Without a name all settings are listed.";
-            return Err(Stop::advise(format!("{of} has no setting {name}"), advice));
+            let advice = "Omit the name to list all configs.";
+            return Err(Stop::advise(format!("{of} has no config {name}"), advice));
         }
     }
     settings.retain(|setting| names.is_empty() || names.contains(&setting.name));
@@ -127,7 +127,7 @@ fn value(setting: &Setting) -> &str {
     }
 }
 
-/// A value, and what it means where that is easier to read: `604800000 (7d)`.
+/// Appends a readable form to a duration or size: `604800000 (7d)`.
 pub fn with_meaning(setting: &Setting, value: &str) -> String {
     meaning(&setting.name, value).map_or_else(|| value.to_owned(), |meaning| format!("{value} ({meaning})"))
 }
@@ -137,23 +137,23 @@ fn set_by(source: Source) -> &'static str {
         Source::Topic => "topic",
         Source::Broker => "broker",
         Source::Brokers => "all brokers",
-        Source::File => "broker's file",
+        Source::File => "static config",
         Source::Group => "group",
         Source::Default | Source::Unknown => "-",
     }
 }
 
-/// One setting, and what it does.
+/// Prints one config with its documentation.
 fn explain(setting: &Setting, out: &mut Out) -> Done {
     out.say(&format!("{}={}", setting.name, with_meaning(setting, value(setting))))?;
     if let Some(default) = &setting.default {
         out.say(&format!("Default: {}", with_meaning(setting, default)))?;
     }
     if setting.is_changed() {
-        out.say(&format!("Set by:  {}", set_by(setting.source)))?;
+        out.say(&format!("Source:  {}", set_by(setting.source)))?;
     }
     if setting.read_only {
-        out.say("Cannot be changed while brokers run.")?;
+        out.say("Read-only: cannot be changed while brokers are running.")?;
     }
     match &setting.documentation {
         Some(text) => Ok(out.say(&format!("\n{}", markup::text(text)))?),

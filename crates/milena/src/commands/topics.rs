@@ -17,25 +17,25 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena topics                                      all topics
-  milena topics 'orders*' -o wide                    some, with their records and sizes
+  milena topics                                      list all topics
+  milena topics 'orders*' -o wide                    list matching topics with records and size
   milena topics describe orders
   milena topics create orders --partitions 6 --set retention.ms=7d
   milena topics alter orders --partitions 12 --unset retention.ms
   milena topics delete 'test-*'
-  milena topics deleted                              those that kubectl has deleted and that can be brought back
+  milena topics deleted                              list soft-deleted topics
   milena topics restore orders";
 
-/// So many topics are made or deleted with one request, which a cluster can answer in time.
+/// Maximum number of topics to create or delete per request, so that the request does not time out.
 const TOPICS_PER_REQUEST: usize = 200;
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, subcommand_precedence_over_arg = true)]
 pub struct Args {
-    /// Which topics, where not all; * stands for anything
+    /// Topics to list; * is a wildcard [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Show those that the cluster keeps for itself, too
+    /// Include internal topics
     #[arg(long)]
     internal: bool,
     #[command(subcommand)]
@@ -44,60 +44,60 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the partitions and settings of topics
+    /// Show the partitions and configs of topics
     Describe {
-        /// Which topics
+        /// Topics to describe
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
     },
-    /// Make topics
+    /// Create topics
     Create {
-        /// Their names
+        /// Topics to create
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
-        /// How many partitions; else the cluster's num.partitions
+        /// Number of partitions [default: the cluster's num.partitions]
         #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many replicas of each; else the cluster's default.replication.factor
+        /// Replication factor [default: the cluster's default.replication.factor]
         #[arg(short, long, alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replicas: Option<i16>,
-        /// A setting, for example cleanup.policy=compact
+        /// Topic config, such as cleanup.policy=compact
         #[arg(long, alias = "config", value_name = "NAME=VALUE", value_parser = setting)]
         set: Vec<(String, String)>,
-        /// Only ask the cluster whether it would
+        /// Validate the request without creating anything
         #[arg(long)]
         dry_run: bool,
     },
-    /// Add partitions, change settings
+    /// Add partitions to a topic, or change its configs
     Alter {
-        /// Which topic
+        /// Topic to alter
         topic: String,
-        /// How many partitions it is to have; they can only become more
+        /// New total number of partitions. The number can only increase
         #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// A setting and its new value
+        /// Topic config to set
         #[arg(long, alias = "config", value_name = "NAME=VALUE", value_parser = setting)]
         set: Vec<(String, String)>,
-        /// A setting that is to go back to its default
+        /// Topic config to reset to its default
         #[arg(long, alias = "delete-config", value_name = "NAME")]
         unset: Vec<String>,
     },
     /// Delete topics and all their records
     Delete {
-        /// Which topics; * stands for anything
+        /// Topics to delete; * is a wildcard
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
         #[command(flatten)]
         leave: Leave,
     },
-    /// Show the topics that were deleted through Kubernetes or by a mirror and can be brought back
+    /// List soft-deleted topics, which were deleted through Kubernetes or by a mirror and can be restored
     Deleted,
-    /// Bring a deleted topic back, with its records, offsets, settings and id
+    /// Restore a soft-deleted topic with its records, offsets, configs and id
     Restore {
-        /// Its name, or its id where several had that name
+        /// Name of the topic, or its id if several deleted topics had that name
         #[arg(value_name = "TOPIC")]
         topic: String,
-        /// The name that it gets, if another one
+        /// Restore the topic under this name
         #[arg(long = "as", value_name = "NAME")]
         name: Option<String>,
     },
@@ -121,8 +121,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
             let refusal = outcomes.iter().find_map(|(_, outcome)| outcome.as_ref().err()?.kafka());
             let is_about_setting = refusal.is_some_and(|refusal| refusal.name() == "INVALID_CONFIG");
             match super::tell(out, outcomes, "topic", if dry_run { "can be created" } else { "created" }) {
-                // The usual advice names the topic, which is not there.
-                Err(stop) if is_about_setting => Err(stop.with_advice("`milena settings topic/NAME`, of any topic that exists, lists the settings that there are.")),
+                // The usual hint names this topic, which does not exist yet.
+                Err(stop) if is_about_setting => Err(stop.with_advice(
+                    "To list the valid config keys, run `milena configs topic/NAME` on any existing topic.",
+                )),
                 told => told,
             }
         }
@@ -157,7 +159,7 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
         topics.retain(|topic| patterns.iter().any(|pattern| glob::matches(pattern, &topic.name)));
     }
     if topics.is_empty() && out.writes_tables() {
-        eprintln!("There are no topics{}.", if patterns.is_empty() { "" } else { " of that name" });
+        eprintln!("There are no topics{}.", if patterns.is_empty() { "" } else { " with a matching name" });
         return Ok(());
     }
     let (records, sizes) = match out.needs_all_columns() {
@@ -185,7 +187,7 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
     Ok(out.show(&topics, |topic| topic.name.clone(), table)?)
 }
 
-/// How the partitions of a topic fare.
+/// Summarizes the state of a topic's partitions.
 fn state(topic: &Topic) -> Cell {
     let offline = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();
     let missing = topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count();
@@ -196,7 +198,8 @@ fn state(topic: &Topic) -> Cell {
     }
 }
 
-/// Offsets between both ends of all partitions: records, unless compaction or transactions left gaps.
+/// Returns the offset range of each topic, summed over its partitions. This is the record count unless
+/// compaction or transactions left gaps.
 async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, i64>, Stop> {
     let earliest = cluster.offsets(topics, Place::Earliest, false).await?;
     let mut records = HashMap::new();
@@ -207,7 +210,8 @@ async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, 
     Ok(records)
 }
 
-/// Bytes of each topic on all brokers; none where that may not be seen.
+/// Returns the size of each topic on all brokers, in bytes. The map is empty if the user may not describe log
+/// directories.
 async fn sizes(cluster: &Cluster) -> HashMap<String, i64> {
     let mut sizes = HashMap::new();
     for dir in cluster.log_dirs().await.unwrap_or_default() {
@@ -229,17 +233,17 @@ async fn alter(
     let set = set.into_iter().map(|(name, value)| (name, Some(value)));
     let changes: BTreeMap<_, _> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
     if changes.is_empty() && partitions.is_none() {
-        return Err(Stop::advise("nothing is to be changed", "--partitions, --set and --unset say what."));
+        return Err(Stop::advise("no change requested", "Pass --partitions, --set or --unset."));
     }
-    // Settings first: the cluster checks them as a whole.
+    // Change the configs first, because the cluster validates them as a whole.
     if !changes.is_empty() {
         cluster.change_settings(&Resource::Topic(topic.to_owned()), &changes).await?;
     }
     if let Some(partitions) = partitions {
         cluster.grow_topic(topic, partitions).await?;
         eprintln!(
-            "warning: from now on most keys go to another partition of {} than before: an application that counts on the order of a key's \
-             records finishes the old ones first",
+            "warning: most keys of {} now map to a different partition; applications that rely on per-key order \
+             must finish the existing records first",
             escape::line(topic)
         );
     }
@@ -257,12 +261,12 @@ async fn delete(patterns: &[String], leave: Leave, cluster: &Cluster, out: &mut 
         return Err(milena_admin::Error::Missing(format!("topic {name}")).into());
     }
     if names.is_empty() {
-        eprintln!("There are no topics of that name.");
+        eprintln!("There are no topics with a matching name.");
         return Ok(());
     }
     let shown = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
     let more = if names.len() > 10 { ", …" } else { "" };
-    confirm(leave.yes, &format!("Delete {} with all records: {shown}{more}?", count(names.len(), "topic")))?;
+    confirm(leave.yes, &format!("Delete {} and all records: {shown}{more}?", count(names.len(), "topic")))?;
     let mut outcomes = Vec::new();
     let mut progress = Progress::new(true);
     for some in names.chunks(TOPICS_PER_REQUEST) {

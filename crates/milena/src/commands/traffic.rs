@@ -12,24 +12,24 @@ use crate::{
 
 pub const EXAMPLES: &str = "\
 Examples:
-  milena traffic                          since each broker's start; what crossed zones most comes first
-  milena traffic --for 30s                what goes on now
+  milena traffic                          totals since broker start, most cross-zone bytes first
+  milena traffic --for 30s                measure the current traffic
   milena traffic --by application
   milena traffic --topic 'orders*' -o wide";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// One row for each application, or for each topic
-    #[arg(long, value_enum, value_name = "WHAT")]
+    /// Group the rows by application or by topic
+    #[arg(long, value_enum, value_name = "DIMENSION")]
     by: Option<By>,
-    /// Only this login or client id; * stands for any text
+    /// Show only this user or client id; * is a wildcard
     #[arg(long, value_name = "NAME")]
     application: Option<String>,
-    /// Only this topic; * stands for any text
+    /// Show only this topic; * is a wildcard
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Measure for so long, and show only that
-    #[arg(long = "for", value_name = "TIME", value_parser = measuring_time)]
+    /// Measure for this long, and show only that traffic
+    #[arg(long = "for", value_name = "DURATION", value_parser = measuring_time)]
     time: Option<Duration>,
 }
 
@@ -43,7 +43,7 @@ enum By {
 
 fn measuring_time(text: &str) -> Result<Duration, &'static str> {
     let milliseconds = units::parse_duration(text).and_then(|time| u64::try_from(time).ok());
-    milliseconds.map(Duration::from_millis).ok_or("a time such as 30s or 10m is expected")
+    milliseconds.map(Duration::from_millis).ok_or("expected a duration such as 30s or 10m")
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
@@ -63,7 +63,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     let rows =
         counts.rows(by, |row| fits(&args.application, &row.application) && fits(&args.topic, &row.topic));
     if rows.is_empty() && out.writes_tables() {
-        eprintln!("No such records were written or read.");
+        eprintln!("No matching traffic was recorded.");
         return Ok(());
     }
     out.show(&rows, |row| names(row).collect::<Vec<_>>().join(" "), |rows, wide| table(rows, by, wide))?;
@@ -77,7 +77,7 @@ async fn ask(cluster: &Cluster) -> Result<TrafficCounts, Stop> {
     let counts = cluster.traffic().await?;
     counts.ok_or_else(|| {
         Stop::because(
-            "this cluster does not count traffic by application: it is Apache Kafka, or an older Milena",
+            "this cluster does not report traffic by application: it runs Apache Kafka or an older version of Milena",
         )
     })
 }
@@ -97,7 +97,8 @@ fn table(rows: &[TrafficRow], by: TrafficBy, wide: bool) -> Table {
     let mut table = Table::new(&titles);
     for row in rows {
         let both = row.both_ways();
-        // Nothing is known to have crossed, which is not to say that nothing has.
+        // If all zones are unknown, show `-` instead of 0, because some of the traffic may have crossed
+        // zones.
         let across = (both.unknown < both.total()).then_some(both.across_zones);
         let usual = [Some(row.taken.total()), Some(row.given.total()), across];
         let more = [row.taken.across_zones, row.given.across_zones, both.unknown].map(Some);
@@ -111,7 +112,7 @@ fn summary(all: ZoneBytes) -> String {
     let (total, across, unknown) = (bytes(all.total()), bytes(all.across_zones), bytes(all.unknown));
     match all.unknown {
         0 => format!("{across} of {total} crossed zones."),
-        some if some == all.total() => format!("{total} in all. The zones of these clients are not known."),
-        _ => format!("{across} of {total} crossed zones; of {unknown} that is not known."),
+        some if some == all.total() => format!("{total} in total. The zones of these clients are unknown."),
+        _ => format!("{across} of {total} crossed zones; the zone is unknown for {unknown}."),
     }
 }

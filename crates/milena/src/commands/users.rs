@@ -20,10 +20,11 @@ use crate::{
 pub const EXAMPLES: &str = "\
 Examples:
   milena users
-  milena users set alice                             asks for the password, or reads it from standard input
+  milena users set alice                             read the password from a prompt or stdin
   milena users delete alice
 
-These are users of SCRAM-SHA-256 and SCRAM-SHA-512. What they may do: `milena rights`.";
+These users authenticate with SCRAM-SHA-256 or SCRAM-SHA-512. Manage their permissions with
+`milena acls`.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -33,14 +34,14 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Make a user, or give one a new password
+    /// Create a user, or change a user's password
     Set {
-        /// Its name
+        /// Username
         name: String,
     },
-    /// Take a user's password away
+    /// Delete a user's SCRAM credentials
     Delete {
-        /// Its name
+        /// Username
         name: String,
         #[command(flatten)]
         leave: Leave,
@@ -66,7 +67,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
 async fn list(cluster: &Cluster, out: &mut Out) -> Done {
     let users = cluster.users().await?;
     if users.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
-        eprintln!("There are no users with a password.");
+        eprintln!("There are no SCRAM users.");
         return Ok(());
     }
     let table = |users: &[User], _| {
@@ -80,12 +81,12 @@ async fn list(cluster: &Cluster, out: &mut Out) -> Done {
     Ok(out.show(&users, |user| user.name.clone(), table)?)
 }
 
-/// A password that is typed is not shown.
+/// Reads a password from standard input, with echo disabled on a terminal.
 async fn password(name: &str) -> Result<String, Stop> {
     let stdin = io::stdin();
     let mut password = String::new();
     if stdin.is_terminal() {
-        eprint!("Password of {name}: ");
+        eprint!("Password for {name}: ");
         let before = termios::tcgetattr(&stdin).map_err(io::Error::from)?;
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
@@ -95,7 +96,7 @@ async fn password(name: &str) -> Result<String, Stop> {
             let mut line = String::new();
             let _ = typed.send(io::stdin().lock().read_line(&mut line).map(|_| line));
         });
-        // Ctrl-C must not leave a terminal behind that shows nothing.
+        // Catch Ctrl-C, so that echo is always restored.
         let read = tokio::select! {
             read = read => read.ok(),
             _ = tokio::signal::ctrl_c() => None,
@@ -107,5 +108,9 @@ async fn password(name: &str) -> Result<String, Stop> {
         stdin.lock().read_line(&mut password)?;
     }
     let password = password.trim_end_matches(['\r', '\n']);
-    if password.is_empty() { Err(Stop::because("a password is not empty")) } else { Ok(password.to_owned()) }
+    if password.is_empty() {
+        Err(Stop::because("the password must not be empty"))
+    } else {
+        Ok(password.to_owned())
+    }
 }

@@ -1,15 +1,16 @@
 
-# Names of topics and groups, as the cluster has them that the line is for.
+# Completes topic and group names from the cluster that the command line selects.
 _milena_with_names() {
     _milena "$@"
     local typed word name names=() other
-    # COMP_WORDS splits HOST:PORT. The dot stands for the cursor, so that there is a last word.
+    # COMP_WORDS splits HOST:PORT, so split COMP_LINE instead. The dot marks the cursor, so that there is
+    # always a last word.
     read -a typed <<< "${COMP_LINE:0:COMP_POINT}."
     word=${typed[${#typed[@]} - 1]%.}
     unset "typed[${#typed[@]} - 1]"
     [[ $word == -* ]] && return
     typed=("${typed[@]//[\"\']/}")
-    # Strangers choose the names of groups: they are compared and quoted, never expanded as by compgen -W.
+    # Group names are untrusted input: compare and quote them, and never expand them as compgen -W does.
     while IFS= read -r name; do
         [[ $name == "$word"* ]] || continue
         # Bash replaces only what follows the last colon or equals sign.
@@ -18,7 +19,7 @@ _milena_with_names() {
     done < <(milena completions bash -- "${typed[@]/#\~\//$HOME/}" 2> /dev/null)
     ((${#names[@]})) || return 0
     for other in "${COMPREPLY[@]}"; do
-        # Commands stay among them; options, placeholders and files go.
+        # Keep subcommands. Drop options, placeholders and file names.
         [[ $other == [a-z]* && ! -e $other ]] && names+=("$other")
     done
     COMPREPLY=("${names[@]}")

@@ -1,5 +1,5 @@
 
-# Names of topics and groups, as the cluster has them that the line is for.
+# Completes topic and group names from the cluster that the command line selects.
 function __milena_names
     milena completions fish -- (commandline -opc) 2> /dev/null
 end

@@ -1,6 +1,6 @@
 #compdef milena
 
-# Names of topics and groups, as the cluster has them that the line is for.
+# Completes topic and group names from the cluster that the command line selects.
 _milena_names() {
     [[ $PREFIX == -* ]] && return
     local -a typed=("${(@Q)words[1,CURRENT-1]}")

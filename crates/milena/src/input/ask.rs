@@ -1,16 +1,16 @@
-//! Questions before data is deleted or moved.
+//! Confirmation prompts for destructive commands.
 
 use std::io::{self, BufRead as _, IsTerminal as _};
 
 use crate::{Done, Stop, output::escape};
 
-/// Asks whether to do what cannot be undone, unless that was answered on the command line.
+/// Asks the user to confirm an irreversible action, unless `--yes` was given.
 pub fn confirm(yes: bool, question: &str) -> Done {
     if yes {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Stop::advise(question, "Nobody can be asked here: --yes does it."));
+        return Err(Stop::advise(question, "Standard input is not a terminal. Pass --yes to confirm."));
     }
     eprint!("{} [y/N] ", escape::lines(question));
     let mut answer = String::new();

@@ -1,50 +1,50 @@
-//! Which records are shown.
+//! Record filters for `milena consume`.
 
 use milena_admin::Record;
 use regex_lite::Regex;
 
-/// What a record has to have.
+/// The conditions that a record must meet.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Its key contains this.
+    /// Pattern that the key must match.
     pub key: Option<Regex>,
-    /// Its value contains this.
+    /// Pattern that the value must match.
     pub value: Option<Regex>,
-    /// It has these headers, and their values contain this.
+    /// Headers that the record must have.
     pub headers: Vec<HeaderFilter>,
 }
 
-/// A header that a record has to have.
+/// A required header, with an optional pattern for its value.
 #[derive(Clone, Debug)]
 pub struct HeaderFilter {
     name: String,
     value: Option<Regex>,
 }
 
-/// A regular expression of the command line.
+/// Parses a regular expression.
 ///
 /// # Errors
-/// Why it is none.
+/// Returns the syntax error.
 pub fn pattern(text: &str) -> Result<Regex, String> {
     Regex::new(text).map_err(|error| error.to_string())
 }
 
-/// `NAME` or `NAME=PATTERN`.
+/// Parses `NAME` or `NAME=PATTERN`.
 ///
 /// # Errors
-/// Why the pattern is none.
+/// Returns the pattern's syntax error.
 pub fn header(text: &str) -> Result<HeaderFilter, String> {
     let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
     Ok(HeaderFilter { name: name.to_owned(), value: value.map(pattern).transpose()? })
 }
 
 impl Filter {
-    /// Whether every record passes.
+    /// Returns true if the filter accepts every record.
     pub fn is_empty(&self) -> bool {
         self.key.is_none() && self.value.is_none() && self.headers.is_empty()
     }
 
-    /// Whether a record passes. What is null contains nothing.
+    /// Returns true if `record` meets all conditions. A null key or value matches no pattern.
     pub fn passes(&self, record: &Record) -> bool {
         contains(self.key.as_ref(), record.key.as_deref())
             && contains(self.value.as_ref(), record.value.as_deref())
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_is_asked_for_has_to_be_there() {
+    fn record_must_meet_every_condition() {
         let header =
             |key: &str, value| Header { key: key.to_owned(), value: Some(Bytes::from_static(value)) };
         let record = Record {

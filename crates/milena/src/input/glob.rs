@@ -1,8 +1,8 @@
-//! Names with `*`, as shells have them.
+//! Name patterns with the `*` wildcard.
 
 pub use milena_archive::catalog::matches;
 
-/// The names that patterns mean. One without `*` is taken as it is, whether it exists or not.
+/// Returns the names that match `patterns`. A pattern without `*` is returned even if it is not in `names`.
 pub fn select(patterns: &[String], names: &[String]) -> Vec<String> {
     let mut selected: Vec<String> = Vec::new();
     for pattern in patterns {
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_anything() {
+    fn wildcard_matches_any_text() {
         for (pattern, name, expected) in [
             ("orders", "orders", true),
             ("orders", "orders-1", false),

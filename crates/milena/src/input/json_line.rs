@@ -1,4 +1,4 @@
-//! Records as JSON, one a line: what `milena consume -o json` writes, and less.
+//! Parses JSON lines into records. The format is that of `milena consume -o json`, with every field optional.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use milena_admin::{Header, NewRecord};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// The fields that a line may have. Text is taken as it is; any other JSON as it is written.
+/// The fields of a line. A string is used without its quotes, and any other JSON is used verbatim.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct LineFields<'a> {
@@ -31,7 +31,7 @@ struct LineFields<'a> {
     value_schema: Option<&'a RawValue>,
     #[serde(default, borrow)]
     headers: Option<&'a RawValue>,
-    /// What a record had where it was read.
+    /// The record's original offset. Accepted and ignored, like `topic`.
     #[serde(default, rename = "offset")]
     _offset: Option<i64>,
     #[serde(default, rename = "topic")]
@@ -48,7 +48,7 @@ struct HeaderLine<'a> {
     value_base64: Option<String>,
 }
 
-/// A record as it is given, before schemas count.
+/// An input record, before schema encoding.
 #[derive(Debug)]
 pub struct Line {
     pub record: NewRecord,
@@ -56,14 +56,15 @@ pub struct Line {
     pub value: Given,
 }
 
-/// How a key or value is given.
+/// The form in which the input provides a key or value.
 #[derive(Debug, PartialEq)]
 pub enum Given {
-    /// As text or JSON; with the id of its schema, where the line has one.
+    /// Text or JSON, with the schema id if the line has one.
     Text(Option<i32>),
-    /// In base64.
+    /// Base64.
     Bytes,
-    /// As `milena consume` writes what it has decoded: the record has the bytes, and this is what stands beside them.
+    /// Both forms, as `milena consume` prints a decoded part. The record holds the bytes, and `text` holds
+    /// the JSON.
     Both { text: Option<Bytes>, schema: Option<i32> },
 }
 
@@ -76,9 +77,12 @@ impl From<NewRecord> for Line {
 impl Given {
     fn read(json: Option<&RawValue>, has_base64: bool, schema: Option<&RawValue>) -> Result<Given, String> {
         let id = match schema.map(RawValue::get) {
-            // A GUID, which a header of the record has, too.
+            // A schema GUID, which is also in one of the record's headers.
             Some(guid) if has_base64 && guid.starts_with('"') => None,
-            id => id.map(str::parse).transpose().map_err(|_| "keySchema and valueSchema are ids: numbers")?,
+            id => id
+                .map(str::parse)
+                .transpose()
+                .map_err(|_| "keySchema and valueSchema must be numeric schema ids")?,
         };
         Ok(match (has_base64, schema) {
             (false, _) => Given::Text(id),
@@ -88,18 +92,18 @@ impl Given {
     }
 }
 
-/// The record that a line describes.
+/// Parses one line.
 ///
 /// # Errors
-/// Why it describes none.
+/// Returns the reason why the line is not a valid record.
 pub fn parse(line: &str) -> Result<Line, String> {
-    // serde would take a list for the fields in their order.
+    // serde would also accept an array of the fields in declaration order.
     if !line.trim_start().starts_with('{') {
-        return Err("a record is expected, like {\"key\": \"a\", \"value\": \"b\"}".to_owned());
+        return Err("expected a JSON object such as {\"key\": \"a\", \"value\": \"b\"}".to_owned());
     }
     let line: LineFields<'_> = serde_json::from_str(line).map_err(|error| match error.is_eof() {
-        true => "it ends within a record, which has to be on one line: `jq -c .` writes it so".to_owned(),
-        // Which line that is, its reader knows.
+        true => "incomplete JSON; each record must be on one line, as `jq -c .` prints it".to_owned(),
+        // The caller adds the real line number.
         false => error.to_string().replace("at line 1 column", "at column"),
     })?;
     let key = Given::read(line.key, line.key_base64.is_some(), line.key_schema)?;
@@ -114,7 +118,7 @@ pub fn parse(line: &str) -> Result<Line, String> {
     Ok(Line { record, key, value })
 }
 
-/// `null` is nothing.
+/// Maps JSON `null` to `None`.
 fn given(json: &RawValue) -> Option<&RawValue> {
     (json.get() != "null").then_some(json)
 }
@@ -140,11 +144,14 @@ fn timestamp(json: &RawValue) -> Result<i64, String> {
     }
     let time =
         serde_json::from_str::<String>(json.get()).ok().and_then(|text| text.parse::<Timestamp>().ok());
-    let wrong = || "timestamp: milliseconds since 1970 or a time like \"2026-03-01T14:30:00Z\"".to_owned();
+    let wrong = || {
+        "timestamp: expected milliseconds since the Unix epoch or a time such as \"2026-03-01T14:30:00Z\""
+            .to_owned()
+    };
     time.map(Timestamp::as_millisecond).ok_or_else(wrong)
 }
 
-/// A list of headers, or an object of names and values.
+/// Parses an array of headers, or an object that maps names to values.
 fn headers(json: &RawValue) -> Result<Vec<Header>, String> {
     let wrong = |error: serde_json::Error| format!("headers: {error}");
     if json.get().starts_with('{') {
@@ -171,18 +178,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_people_write() {
+    fn parses_handwritten_lines() {
         let record = parse(
             r#"{"key": "k\n", "value": {"b": 1.0, "a": [] }, "headers": {"h": "x", "n": null}, "partition": 2, "timestamp": "1970-01-01T00:00:01Z"}"#,
         )
         .unwrap()
         .record;
         assert_eq!(text(record.key.as_ref()), Some("k\n"));
-        assert_eq!(
-            text(record.value.as_ref()),
-            Some(r#"{"b": 1.0, "a": [] }"#),
-            "JSON stays as it is written"
-        );
+        assert_eq!(text(record.value.as_ref()), Some(r#"{"b": 1.0, "a": [] }"#), "JSON is kept verbatim");
         assert_eq!((record.partition, record.timestamp), (Some(2), Some(1_000)));
         assert_eq!((record.headers.len(), &record.headers[1].value), (2, &None));
         assert_eq!(parse("{}").unwrap().record, NewRecord::default());
@@ -190,10 +193,10 @@ mod tests {
             (r#"{"valu": 1}"#, "valu"),
             (r#"{"valueBase64": "!"}"#, "valueBase64"),
             (r#"{"timestamp": "soon"}"#, "2026-03-01"),
-            (r#"{"valueSchema": "orders-value"}"#, "are ids"),
+            (r#"{"valueSchema": "orders-value"}"#, "numeric schema ids"),
             ("hello", "expected"),
-            ("[]", "a record is expected"),
-            ("[2, null, \"key\"]", "a record is expected"),
+            ("[]", "expected a JSON object"),
+            ("[2, null, \"key\"]", "expected a JSON object"),
             ("{", "jq -c"),
             (r#"{"value":1,"value":2}"#, "duplicate field `value` at column"),
         ] {
@@ -204,7 +207,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_read_can_be_written_again(
+        fn consume_output_round_trips(
             key: Option<Vec<u8>>,
             value: Option<Vec<u8>>,
             headers: Vec<(String, Option<Vec<u8>>)>,
@@ -220,7 +223,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_is_too_much(text in ".*") {
+        fn arbitrary_input_does_not_panic(text in ".*") {
             let _ = parse(&text);
         }
     }

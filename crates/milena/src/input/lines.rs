@@ -1,4 +1,4 @@
-//! Lines of files and of standard input, read beside the work that is done with them.
+//! Reads lines from files or standard input on a background thread.
 
 use std::{
     fs::File,
@@ -9,14 +9,14 @@ use std::{
 
 use tokio::sync::mpsc;
 
-/// No line is longer.
+/// Maximum line length, in bytes.
 const MAX_LINE: u64 = 64 << 20;
-/// Editors on Windows begin a text with it.
+/// The UTF-8 byte order mark, which Windows editors put at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-/// Lines that are read ahead.
+/// Maximum number of buffered lines.
 const LINES_READ_AHEAD: usize = 1024;
 
-/// Reads lines on a thread of its own. Without files it reads standard input, which `-` is, too.
+/// Starts a thread that reads the lines of `files`. An empty list or `-` means standard input.
 pub fn read(files: Vec<PathBuf>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (lines, receiver) = mpsc::channel(LINES_READ_AHEAD);
     let files = if files.is_empty() { vec![PathBuf::from("-")] } else { files };
@@ -48,14 +48,14 @@ fn read_lines(mut from: impl BufRead, lines: &mpsc::Sender<io::Result<Vec<u8>>>)
         }
         let ends = line.pop_if(|byte| *byte == b'\n').is_some();
         if !ends && u64::try_from(line.len()).is_ok_and(|length| length == MAX_LINE) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a line has more than 64 MiB"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a line is longer than 64 MiB"));
         }
         line.pop_if(|byte| ends && *byte == b'\r');
         if std::mem::take(&mut first) && line.starts_with(BYTE_ORDER_MARK) {
             line.drain(..BYTE_ORDER_MARK.len());
         }
         if lines.blocking_send(Ok(line)).is_err() {
-            // Nobody wants more.
+            // The receiver was dropped.
             return Ok(());
         }
     }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_from_windows_is_text() {
+    fn strips_byte_order_mark_and_crlf() {
         let (lines, mut receiver) = mpsc::channel(LINES_READ_AHEAD);
         read_lines(&b"\xef\xbb\xbfone\r\n\xef\xbb\xbftwo\r\n\r\nlast\r"[..], &lines).unwrap();
         let read: Vec<_> = std::iter::from_fn(|| receiver.try_recv().ok()).map(Result::unwrap).collect();

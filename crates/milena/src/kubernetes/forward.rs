@@ -10,7 +10,7 @@ use milena_admin::{Dial, Endpoint, Stream};
 use super::pods::Pods;
 use crate::output::escape;
 
-/// Reaches brokers in their pods.
+/// Dials broker pods through port-forwards.
 pub struct Forward {
     api: Api<Pod>,
     pods: Pods,
@@ -18,19 +18,20 @@ pub struct Forward {
 }
 
 impl Forward {
-    /// To that port of the pods of a KafkaCluster.
+    /// Creates a dialer for `port` on the pods of a KafkaCluster.
     pub fn new(client: Client, namespace: &str, pods: Pods, port: u16) -> Forward {
         Forward { api: Api::namespaced(client, namespace), pods, port }
     }
 
     async fn open(&self, endpoint: &Endpoint, port: u16) -> io::Result<Box<dyn Stream>> {
-        let unknown = || io::Error::other("it is not known which broker that is");
+        let unknown = || io::Error::other("cannot choose a pod for an address without a broker id");
         let pod = self.pods.name_of(endpoint.broker.ok_or_else(unknown)?);
         let mut forwarder = self.api.portforward(&pod, &[port]).await.map_err(|error| {
             io::Error::other(match &error {
                 kube::Error::Api(status) if status.code == 404 => format!("there is no pod {pod}"),
                 kube::Error::Api(status) if status.code == 403 => {
-                    "you may not forward ports: that takes the right to create pods/portforward".to_owned()
+                    "port-forwarding is forbidden: it requires the RBAC permission to create pods/portforward"
+                        .to_owned()
                 }
                 error => super::cause(error),
             })
@@ -40,7 +41,7 @@ impl Forward {
         };
         tokio::spawn(async move {
             if let Some(error) = error.await {
-                eprintln!("warning: the port-forward to {pod} ends: {}", escape::line(&error));
+                eprintln!("warning: the port-forward to {pod} failed: {}", escape::line(&error));
                 // kube leaves the stream open after an error.
                 forwarder.abort();
             }

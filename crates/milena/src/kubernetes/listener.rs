@@ -1,4 +1,4 @@
-//! The listener of a KafkaCluster by which a client comes in: that for what it has to log in with.
+//! Chooses the listener of a KafkaCluster that matches the client's credentials.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::Stop;
 
-/// As much of an entry of `spec.listeners` as is needed.
+/// The fields of a `spec.listeners` entry that the CLI needs.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Listener {
     pub name: String,
@@ -24,19 +24,20 @@ struct Authentication {
     audience: Option<String>,
 }
 
-/// Settings of which each one is something to log in with.
+/// Client properties that each provide a token. The next two lists do the same for passwords and
+/// certificates.
 const TOKEN_SETTINGS: [&str; 2] = ["sasl.oauthbearer.token", "sasl.oauthbearer.token.endpoint.url"];
 const PASSWORD_SETTINGS: [&str; 2] = ["sasl.username", "sasl.jaas.config"];
 const CERTIFICATE_SETTINGS: [&str; 3] =
     ["ssl.keystore.location", "ssl.keystore.certificate.chain", "ssl.certificate.location"];
 
 impl Listener {
-    /// The one that every cluster has whose object names none.
+    /// Returns the default listener of a KafkaCluster that defines none.
     pub fn plain(port: u16) -> Listener {
         Listener { name: "internal".to_owned(), port, tls: false, authentication: None }
     }
 
-    /// Kafka's name for what is spoken there.
+    /// Returns the listener's `security.protocol`.
     fn protocol(&self) -> &'static str {
         match (self.tls, self.mechanism().is_some()) {
             (false, false) => "PLAINTEXT",
@@ -46,7 +47,7 @@ impl Listener {
         }
     }
 
-    /// Kafka's name for how clients log in, if they do so by SASL.
+    /// Returns the listener's `sasl.mechanism`, if it uses SASL.
     fn mechanism(&self) -> Option<String> {
         match self.authentication.as_ref()?.kind.as_str() {
             "tls" => None,
@@ -55,7 +56,7 @@ impl Listener {
         }
     }
 
-    /// Whether it takes clients with these settings.
+    /// Returns true if a client with these properties can use the listener.
     fn takes(&self, properties: &Properties) -> bool {
         let says = |name, own: &str| properties.get(name).is_none_or(|said| said.eq_ignore_ascii_case(own));
         let has = |names: &[&str]| names.iter().any(|name| properties.get(name).is_some());
@@ -69,7 +70,7 @@ impl Listener {
         is_known && mechanism && says("security.protocol", self.protocol())
     }
 
-    /// What to say to be let in.
+    /// Returns a hint with the flags that authenticate on this listener.
     fn hint(&self, namespace: &str) -> Option<String> {
         let way = self.authentication.as_ref()?;
         Some(match way.kind.as_str() {
@@ -87,13 +88,13 @@ impl Listener {
     }
 }
 
-/// Chooses the listener for these settings, and adds to them what can be known from it.
+/// Chooses a listener for `properties`, and sets their `security.protocol` and `sasl.mechanism` to match it.
 pub fn choose<'a>(
     listeners: &'a [Listener],
     properties: &mut Properties,
     namespace: &str,
 ) -> Result<&'a Listener, Stop> {
-    // A user that gives credentials means to log in.
+    // Prefer an authenticated listener, because a user who passes credentials wants to use them.
     let mut fitting = listeners.iter().filter(|listener| listener.takes(properties));
     let anonymous = fitting.clone().find(|listener| listener.authentication.is_none());
     let Some(listener) = fitting.find(|listener| listener.authentication.is_some()).or(anonymous) else {
@@ -102,10 +103,10 @@ pub fn choose<'a>(
         hints.dedup();
         let protocols: BTreeSet<&str> = listeners.iter().map(Listener::protocol).collect();
         let protocols = Vec::from_iter(protocols).join(", ");
-        let error = format!("none of its listeners takes a client with these settings ({protocols})");
+        let error = format!("no listener matches the client properties (available protocols: {protocols})");
         return Err(match hints.is_empty() {
             true => Stop::because(error),
-            false => Stop::advise(error, format!("Log in {}", hints.join("\nor "))),
+            false => Stop::advise(error, format!("Authenticate {}", hints.join("\nor "))),
         });
     };
     properties.set("security.protocol", listener.protocol());
@@ -124,7 +125,7 @@ mod tests {
         - {name: certs, port: 9094, tls: true, authentication: {type: tls}}
         - {name: apps, port: 9095, tls: true, authentication: {type: serviceaccount, audience: shop}}";
 
-    /// The port and the protocol for these settings, or what is said instead.
+    /// Returns the chosen port and protocol, or the hint on failure.
     fn chosen(listeners: &str, settings: &[(&str, &str)]) -> Result<(u16, String), String> {
         let listeners: Vec<Listener> = serde_yaml::from_str(listeners).unwrap();
         let mut properties = Properties::default();
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_has_leads_to_the_listener_that_takes_it() {
+    fn credentials_select_the_matching_listener() {
         for (settings, port, protocol) in [
             (&[("sasl.username", "alice"), ("sasl.password", "x")][..], 9093, "SASL_SSL SCRAM-SHA-512"),
             (&[("ssl.keystore.location", "alice.pem")], 9094, "SSL -"),
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_nothing_is_told_what_would_do() {
+    fn missing_credentials_produce_hints() {
         let advice = chosen(LISTENERS, &[]).unwrap_err();
         assert!(advice.contains("-X sasl.username="), "{advice}");
         assert!(advice.contains("kubectl create token NAME -n kafka --audience shop"), "{advice}");

@@ -1,4 +1,4 @@
-//! The operator's log levels, which it reads from an annotation of its Lease.
+//! Reads and changes the operator's log levels, which are stored in an annotation on its Lease.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::Stop;
 
 const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
-/// The chart gives the Lease the name of the Deployment with this label.
+/// Label of the operator's Deployment. The Helm chart gives the Lease the same name as the Deployment.
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
 
 #[derive(Deserialize)]
@@ -26,7 +26,8 @@ struct Object {
     metadata: ObjectMeta,
 }
 
-/// Sets levels by module, takes out those without one, and answers all that are set then.
+/// Sets the level of each module in `changes`, removes those that map to `None`, and returns the resulting
+/// levels.
 pub async fn change_levels(
     client: &Client,
     namespace: Option<&str>,
@@ -36,7 +37,7 @@ pub async fn change_levels(
     let leases = Request::new(format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"));
     let failed = |error| {
         Stop::because(format!(
-            "the operator's Lease {name} in namespace {namespace}: {}",
+            "cannot access the operator's Lease {name} in namespace {namespace}: {}",
             super::cause(&error)
         ))
     };
@@ -61,9 +62,9 @@ pub async fn change_levels(
     Ok(levels)
 }
 
-/// Namespace and name of the only operator.
+/// Returns the namespace and name of the operator's Deployment. Fails unless there is exactly one.
 async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(String, String), Stop> {
-    let advice = "Name the namespace that the chart was installed in: -n milena-system.";
+    let advice = "Pass the namespace of the Helm release, such as -n milena-system.";
     let place = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
     let request = Request::new(format!("/apis/apps/v1{place}/deployments"))
         .list(&ListParams::default().labels(OPERATOR_LABEL));
@@ -76,7 +77,9 @@ async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(Stri
         Ok([Object { metadata }]) => {
             Ok((metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default()))
         }
-        Err(all) => Err(Stop::advise(format!("{} operators were found", all.len()), advice)),
+        Err(all) => {
+            Err(Stop::advise(format!("expected one operator Deployment, but found {}", all.len()), advice))
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Which pod each broker of a KafkaCluster has.
+//! Maps the broker ids of a KafkaCluster to pod names.
 
 use serde::Deserialize;
 
-/// As much of a pool as is needed.
+/// The fields of a `spec.pools` entry that the CLI needs.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Pool {
@@ -13,23 +13,23 @@ pub struct Pool {
 
 /// The pods of one KafkaCluster.
 pub struct Pods {
-    /// Its name.
+    /// Name of the KafkaCluster.
     pub cluster: String,
-    /// How many brokers are in no pool.
+    /// Number of brokers outside any pool.
     pub brokers: i32,
-    /// Its pools.
+    /// The broker pools.
     pub pools: Vec<Pool>,
 }
 
 impl Pods {
-    /// The ids of the brokers that it asks for.
+    /// Returns the ids of all brokers in the spec.
     pub fn ids(&self) -> impl Iterator<Item = i32> {
         let pooled =
             self.pools.iter().flat_map(|pool| pool.first_id..pool.first_id.saturating_add(pool.brokers));
         (0..self.brokers).chain(pooled)
     }
 
-    /// The name of a broker's pod, also of one that its pool is about to lose.
+    /// Returns the pod name of a broker, including a broker that its pool is about to remove.
     pub fn name_of(&self, broker: i32) -> String {
         let below = self.pools.iter().filter(|pool| pool.first_id <= broker && broker >= self.brokers);
         match below.max_by_key(|pool| (broker.saturating_sub(pool.first_id) < pool.brokers, pool.first_id)) {

@@ -1,9 +1,8 @@
-//! Bytes of users as text: whatever they contain, a terminal only shows it.
+//! Escapes untrusted data, so that a terminal displays it and never interprets it.
 
 use std::{borrow::Cow, fmt::Write as _};
 
-/// Whether a terminal might do something else with a letter than show it: control characters, and those that turn the direction of
-/// what follows.
+/// Returns true for characters that a terminal may interpret: control characters and bidirectional overrides.
 fn is_unsafe(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -31,24 +30,24 @@ fn backslash(letter: char, safe: &mut String) {
     }
 }
 
-/// A text on one line.
+/// Escapes `text`, including its newlines.
 pub fn line(text: &str) -> Cow<'_, str> {
     if text.chars().any(is_unsafe) { escaped(text, &[], backslash).into() } else { text.into() }
 }
 
-/// A text that may have several lines.
+/// Escapes `text`, but keeps its newlines.
 pub fn lines(text: &str) -> String {
     escaped(text, &['\n'], backslash)
 }
 
-/// JSON or YAML that is written already: within its strings the same is said by an escape of JSON.
+/// Escapes serialized JSON or YAML with `\u` sequences, which leave the meaning of its strings unchanged.
 pub fn json(text: &str) -> String {
     escaped(text, &['\n'], |letter, safe| {
         let _ = write!(safe, "\\u{:04x}", u32::from(letter));
     })
 }
 
-/// Bytes that need not be text, on one line. What is no UTF-8 is shown as `\xff`.
+/// Escapes arbitrary bytes to one line. Invalid UTF-8 is shown as `\xff`.
 pub fn bytes(bytes: &[u8]) -> String {
     let mut safe = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -60,7 +59,7 @@ pub fn bytes(bytes: &[u8]) -> String {
     safe
 }
 
-/// A name as one word of a command that people may paste into a shell.
+/// Quotes `name` as one shell word, for commands that the user may paste.
 pub fn shell_word(name: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-/:".contains(letter);
     match !name.is_empty() && name.chars().all(is_plain) {
@@ -76,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_is_told_nothing() {
+    fn control_characters_are_escaped() {
         for (bytes, shown) in [
             (&b"plain \xc3\xa9"[..], "plain é"),
             (b"\x1b[31mred\x07", "\\u{1b}[31mred\\u{7}"),
@@ -92,7 +91,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_unsafe_is_left(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn output_has_no_unsafe_characters(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             prop_assert!(!super::bytes(&bytes).chars().any(is_unsafe));
         }
     }

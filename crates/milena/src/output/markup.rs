@@ -1,9 +1,9 @@
-//! Kafka's descriptions of settings are HTML; a terminal wants text.
+//! Converts the HTML of Kafka's config documentation to plain text.
 
-/// Elements that are within a line: what they hold stays, and nothing else.
+/// Inline elements, whose tags are removed and whose content is kept.
 const INLINE_TAGS: &[&str] = &["a", "b", "code", "em", "i", "pre", "strong"];
 
-/// The text of a description. What is no element of such is left as it is: `<host>:<port>`.
+/// Returns `html` as plain text. Unknown tags, such as in `<host>:<port>`, are kept.
 pub fn text(html: &str) -> String {
     let mut text = String::with_capacity(html.len());
     let mut rest = html;
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn descriptions_are_read_without_their_markup() {
+    fn markup_is_stripped() {
         for (html, expected) in [
             ("The log.", "The log."),
             (
@@ -51,7 +51,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(html in "[a-z<>/& \n]*") {
+        fn arbitrary_input_does_not_panic(html in "[a-z<>/& \n]*") {
             let _ = text(&html);
         }
     }

@@ -1,8 +1,8 @@
-//! Numbers for people.
+//! Pluralizes counts.
 
 use std::fmt::Display;
 
-/// `3 topics`, `1 topic`
+/// Formats a count with its noun: `3 topics`, `1 topic`.
 pub fn count(number: impl TryInto<i64> + Display + Copy, what: &str) -> String {
     if number.try_into().is_ok_and(|number| number == 1) {
         format!("1 {what}")

@@ -1,28 +1,28 @@
-//! How far something is that takes long: on a terminal, beside the answer.
+//! A progress line on standard error, for slow commands.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
     time::{Duration, Instant},
 };
 
-/// What is done before that time needs no report.
+/// Delay before progress is first shown, so that fast commands show none.
 const PROGRESS_DELAY: Duration = Duration::from_millis(700);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A line that is written anew.
+/// A line that is overwritten in place, and erased on drop.
 pub struct Progress {
     shown: bool,
     next: Option<Instant>,
 }
 
 impl Progress {
-    /// On standard error, where that is a terminal and `wanted`.
+    /// Creates a progress line, which is shown only if `wanted` is true and standard error is a terminal.
     pub fn new(wanted: bool) -> Progress {
         let next = (wanted && io::stderr().is_terminal()).then(|| Instant::now() + PROGRESS_DELAY);
         Progress { shown: false, next }
     }
 
-    /// Says how far it is, unless that was said a moment ago.
+    /// Updates the line, at most once per `PROGRESS_INTERVAL`.
     pub fn tell(&mut self, text: impl FnOnce() -> String) {
         if self.next.is_some_and(|next| Instant::now() >= next) {
             eprint!("\r{}\x1b[K", text());

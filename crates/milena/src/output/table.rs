@@ -1,4 +1,4 @@
-//! Tables that fit their terminal.
+//! Tables that fit the terminal width.
 
 use std::io::{self, Write};
 
@@ -7,9 +7,9 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use super::escape;
 
-/// Between two columns.
+/// Number of spaces between columns.
 const COLUMN_GAP: usize = 3;
-/// No column of text becomes narrower.
+/// Minimum width to which a text column is shrunk.
 const MIN_COLUMN_WIDTH: usize = 10;
 /// Column titles of earlier releases, which `--sort` still accepts, and their current titles.
 const RENAMED_COLUMNS: &[(&str, &str)] = &[
@@ -34,24 +34,24 @@ const RENAMED_COLUMNS: &[(&str, &str)] = &[
     ("WHY", "REASON"),
 ];
 
-/// How a cell looks where there are colours.
+/// The color of a cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// As all else.
+    /// The default color.
     #[default]
     Plain,
-    /// What one may pass over.
+    /// Unimportant.
     Dim,
-    /// What is well.
+    /// Healthy.
     Good,
-    /// What to look at.
+    /// Needs attention.
     Warn,
-    /// What is not well.
+    /// Unhealthy.
     Bad,
 }
 
 impl Style {
-    /// What switches it on; `\x1b[0m` switches it off.
+    /// Returns the ANSI sequence that enables the style. `\x1b[0m` resets it.
     pub const fn code(self) -> &'static str {
         match self {
             Style::Plain => "",
@@ -63,7 +63,7 @@ impl Style {
     }
 }
 
-/// A cell.
+/// A table cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
     text: String,
@@ -77,18 +77,18 @@ impl<T: ToString> From<T> for Cell {
 }
 
 impl Cell {
-    /// A cell that stands out, or back.
+    /// Creates a cell with a style.
     pub fn styled(text: impl ToString, style: Style) -> Cell {
         Cell { text: text.to_string(), style }
     }
 
-    /// A cell for what may be missing.
+    /// Creates a cell that shows `-` for `None`.
     pub fn maybe(text: Option<impl ToString>) -> Cell {
         text.map_or_else(|| Cell::styled("-", Style::Dim), Cell::from)
     }
 }
 
-/// A table.
+/// Column titles and rows of escaped text.
 #[derive(Clone, Debug)]
 pub struct Table {
     columns: Vec<Column>,
@@ -98,12 +98,12 @@ pub struct Table {
 #[derive(Clone, Copy, Debug)]
 struct Column {
     title: &'static str,
-    /// Numbers, which are never cut short.
+    /// Whether the column is numeric. Numeric columns are right-aligned and never truncated.
     numbers: bool,
 }
 
 impl Table {
-    /// With these titles; those of numbers begin with `>`.
+    /// Creates an empty table. A title that starts with `>` marks a numeric column.
     pub fn new(titles: &[&'static str]) -> Table {
         let column = |title: &&'static str| match title.strip_prefix('>') {
             Some(title) => Column { title, numbers: true },
@@ -118,28 +118,29 @@ impl Table {
         self.rows.push(cells.into_iter().map(cell).collect());
     }
 
-    /// Puts the rows in the order of a column: text from A on, numbers from the largest, or with a `-` before its title the other way.
-    /// What has nothing there is last.
+    /// Sorts the rows by a column: text ascending, numbers descending. A `-` before the title reverses the
+    /// order. Empty cells always come last.
     ///
     /// # Errors
-    /// The columns, where there is no such one.
+    /// Returns the list of columns if `by` names none of them.
     pub fn sort(&mut self, by: &str) -> Result<(), String> {
         self.rows = self.order(by)?.into_iter().filter_map(|place| self.rows.get(place).cloned()).collect();
         Ok(())
     }
 
-    /// The places of the rows in the order that [`Table::sort`] gives them.
+    /// Returns the row indexes in the order of [`Table::sort`].
     ///
     /// # Errors
-    /// The columns, where there is no such one.
+    /// Returns the list of columns if `by` names none of them.
     pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
         let name = title.replace(['-', '_'], " ").to_ascii_uppercase();
-        let is_meant =
-            |column: &Column| column.title == name || RENAMED_COLUMNS.contains(&(name.as_str(), column.title));
+        let is_meant = |column: &Column| {
+            column.title == name || RENAMED_COLUMNS.contains(&(name.as_str(), column.title))
+        };
         let Some(place) = self.columns.iter().position(is_meant) else {
             let titles: Vec<String> = self.columns.iter().map(|column| column.title.to_lowercase()).collect();
-            return Err(format!("--sort: there is no column {title:?}; there are {}", titles.join(", ")));
+            return Err(format!("--sort: unknown column {title:?}; the columns are {}", titles.join(", ")));
         };
         let text =
             |row: &usize| Some(self.rows.get(*row)?.get(place)?.text.as_str()).filter(|text| *text != "-");
@@ -158,7 +159,7 @@ impl Table {
         Ok(places)
     }
 
-    /// Leaves out what is below a number of rows, and says so.
+    /// Truncates the table to `rows` rows, the last of which says how many were omitted.
     pub fn cut(&mut self, rows: usize) {
         let more = self.rows.len().saturating_sub(rows);
         if more > 0 {
@@ -167,7 +168,7 @@ impl Table {
         }
     }
 
-    /// Writes it; within a width its longest texts are cut short.
+    /// Writes the table. If `width` is given, truncates the widest text columns to fit.
     pub fn write(&self, to: &mut impl Write, width: Option<usize>, colors: bool) -> io::Result<()> {
         let widths = self.widths(width);
         let titles = self.columns.iter().map(|column| Cell::from(column.title)).collect();
@@ -180,12 +181,12 @@ impl Table {
     fn write_row(&self, to: &mut impl Write, row: &[Cell], widths: &[usize], colors: bool) -> io::Result<()> {
         let mut gap = 0;
         for ((cell, column), width) in row.iter().zip(&self.columns).zip(widths) {
-            // A note below the rows belongs to no column.
+            // The note about omitted rows spans all columns.
             let text =
                 if row.len() < widths.len() { cell.text.clone() } else { shortened(&cell.text, *width) };
             let space = width.saturating_sub(text.width());
             let (before, after) = if column.numbers { (space, 0) } else { (0, space) };
-            // No spaces at the end of a line.
+            // Pad before the cell, so that lines have no trailing spaces.
             write!(to, "{:1$}", "", gap + before)?;
             match cell.style.code() {
                 style if colors && !style.is_empty() => write!(to, "{style}{text}\x1b[0m")?,
@@ -216,7 +217,7 @@ impl Table {
     }
 }
 
-/// What a cell of numbers says: `12`, `+3`, `2h 5m`, `1.5 GiB/s`.
+/// Parses a numeric cell, such as `12`, `+3`, `2h 5m` or `1.5 GiB/s`.
 fn number(text: &str) -> f64 {
     let text = text.trim_end_matches("/s");
     let plain =
@@ -224,7 +225,7 @@ fn number(text: &str) -> f64 {
     plain.as_deref().unwrap_or(text).parse().unwrap_or(f64::NEG_INFINITY)
 }
 
-/// A text of at most that width, with `…` where something is missing.
+/// Truncates `text` to `width` columns, and marks the truncation with `…`.
 fn shortened(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_as_wide_as_they_must_be_and_no_wider_than_the_terminal() {
+    fn columns_fit_content_and_terminal() {
         let mut table = Table::new(&["NAME", ">PARTITIONS", "STATE"]);
         table.row(["a-topic-with-a-long-name".into(), 12.into(), "ok".into()]);
         table.row(["日本語".into(), 3.into(), Cell::styled("bad\x1b[2J", Style::Bad)]);
@@ -276,9 +277,9 @@ mod tests {
             assert_eq!(table.order(&old.to_lowercase().replace(' ', "-")), Ok(vec![1, 0]), "{old}");
         }
     }
-    
+
     #[test]
-    fn rows_are_in_the_order_of_a_column() {
+    fn rows_sort_by_column() {
         let mut table = Table::new(&["NAME", ">SIZE"]);
         for (name, size) in [("b", "900 B"), ("a", "-"), ("d", "1.5 KiB"), ("c", "1000 B"), ("e", "12 MiB")] {
             table.row([name.into(), size.into()]);
@@ -288,7 +289,7 @@ mod tests {
             table.rows.iter().map(|row| row[0].text.as_str()).collect::<String>()
         };
         assert_eq!(names("size"), "edcba");
-        assert_eq!(names("-SIZE"), "bcdea", "what has none stays last");
+        assert_eq!(names("-SIZE"), "bcdea", "empty cells stay last");
         assert_eq!((names("name"), names("-name")), ("abcde".to_owned(), "edcba".to_owned()));
         assert!(table.sort("lag").unwrap_err().contains("name, size"));
     }

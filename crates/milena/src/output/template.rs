@@ -1,4 +1,5 @@
-//! Templates of records: `{partition}:{offset} {key} {value.customer.name}\n`.
+//! Record templates, such as `{partition}:{offset} {key} {value.customer.name}
+//! `.
 
 use std::{fmt::Write as _, io};
 
@@ -8,10 +9,10 @@ use serde_json::Value;
 
 use super::escape;
 
-/// What stands between braces.
-const TEMPLATE_FIELDS: &str = "topic, partition, offset, timestamp, time, zone, key, value, headers, header.NAME, and key.PATH and value.PATH for a field of JSON";
+/// The valid template fields, for error messages.
+const TEMPLATE_FIELDS: &str = "topic, partition, offset, timestamp, time, zone, key, value, headers, header.NAME, and key.PATH and value.PATH for a JSON field";
 
-/// A template that was read.
+/// A parsed template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -33,16 +34,17 @@ enum Field {
     Value,
     Headers,
     Header(String),
-    /// Fields of JSON within each other, or places in lists.
+    /// A path of JSON field names and array indexes.
     KeyPath(Vec<String>),
     ValuePath(Vec<String>),
 }
 
 impl Template {
-    /// Reads a template. `{{` and `}}` are braces, `\n`, `\t`, `\0` and `\\` what they are elsewhere.
+    /// Parses a template. `{{` and `}}` are literal braces, and `
+    /// `, `\t`, `\0` and `\\` are the usual escapes.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error for an unknown field or an unclosed brace.
     pub fn parse(text: &str) -> Result<Template, String> {
         let mut parts = Vec::new();
         let mut plain = String::new();
@@ -59,7 +61,7 @@ impl Template {
                     });
                     let name: String = name.collect();
                     if !ends {
-                        return Err(format!("{{{name} has no }} at its end"));
+                        return Err(format!("{{{name} has no closing }}"));
                     }
                     parts.push(Part::Text(std::mem::take(&mut plain)));
                     parts.push(Part::Field(field(&name)?));
@@ -80,10 +82,10 @@ impl Template {
         Ok(Template(parts))
     }
 
-    /// Writes a record. Where people look, its bytes are made text.
+    /// Writes a record. If `people` is true, the output is a terminal and the record's bytes are escaped.
     ///
     /// # Errors
-    /// They cannot be written.
+    /// Returns the writer's error.
     pub fn write(
         &self,
         to: &mut impl io::Write,
@@ -143,12 +145,12 @@ fn field(name: &str) -> Result<Field, String> {
             "key" => Field::Key,
             "value" => Field::Value,
             "headers" => Field::Headers,
-            _ => return Err(format!("{{{name}}} is no field of a record; there are {TEMPLATE_FIELDS}")),
+            _ => return Err(format!("unknown field {{{name}}}; valid fields are {TEMPLATE_FIELDS}")),
         },
     })
 }
 
-/// A time as people write it, in the time zone of this machine.
+/// Formats a timestamp in the local time zone.
 pub fn time(milliseconds: Option<i64>) -> String {
     let Some(time) = milliseconds.and_then(|time| Timestamp::from_millisecond(time).ok()) else {
         return "-".to_owned();
@@ -156,18 +158,18 @@ pub fn time(milliseconds: Option<i64>) -> String {
     time.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
-/// The offset that this machine's time zone had at a time: `+01:00`.
+/// Returns the local UTC offset at a timestamp, such as `+01:00`.
 fn zone(milliseconds: Option<i64>) -> String {
     let time = milliseconds.and_then(|time| Timestamp::from_millisecond(time).ok());
     time.map(|time| time.to_zoned(TimeZone::system()).strftime("%:z").to_string()).unwrap_or_default()
 }
 
-/// A time with its zone's offset, so that the line means the same wherever it is pasted.
+/// Formats a timestamp with its UTC offset, so that it stays unambiguous when pasted elsewhere.
 pub fn time_and_zone(milliseconds: Option<i64>) -> String {
     time(milliseconds) + &zone(milliseconds)
 }
 
-/// `a=1 b=2`
+/// Formats a record's headers as `a=1 b=2`.
 pub fn headers(record: &Record) -> String {
     let mut text = String::new();
     for header in &record.headers {
@@ -178,7 +180,8 @@ pub fn headers(record: &Record) -> String {
     text
 }
 
-/// A field within JSON: text as it is, all else as JSON; empty where there is none.
+/// Returns the JSON field at `path`: a string without quotes, any other value as JSON, or an empty string if
+/// it is missing.
 fn within(bytes: Option<&[u8]>, path: &[String]) -> String {
     let Some(whole) = bytes.and_then(|bytes| serde_json::from_slice::<Value>(bytes).ok()) else {
         return String::new();
@@ -223,20 +226,20 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_a_record() {
+    fn renders_record_fields() {
         assert_eq!(written(r"{topic} {partition}:{offset}\t{timestamp}{{}}\n", true), "t 1:42\t1000{}\n");
         assert_eq!(written("{value.a.b.0}{value.a.b.1}", true), "1x\\u{1b}");
         assert_eq!(written("{value.a.b}|{value.none}|{key}|{key.a}", false), "[1,\"x\\u001b\"]|||");
-        assert_eq!(written("{header.h}", false), "\x1bv", "programs get bytes as they are");
+        assert_eq!(written("{header.h}", false), "\x1bv", "piped output is not escaped");
         assert_eq!(written("{header.h}{header.none}", true), "\\u{1b}v");
         let error = Template::parse("{valu}").unwrap_err();
         assert!(error.contains("{valu}") && error.contains("header.NAME"), "{error}");
-        assert!(Template::parse("{value").unwrap_err().contains("no }"));
+        assert!(Template::parse("{value").unwrap_err().contains("no closing }"));
     }
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text in "[a-z{}.\\\\]*") {
+        fn arbitrary_input_does_not_panic(text in "[a-z{}.\\\\]*") {
             let _ = Template::parse(&text);
         }
     }

@@ -1,10 +1,10 @@
-//! Names of topics and groups, as bash completes them.
+//! Tests for shell completion of topic and group names.
 
 use std::{path::Path, process::Command};
 
 use super::{Broker, done};
 
-/// Sets what bash sets at a Tab behind `$LINE`, and writes the completions.
+/// A script that simulates pressing Tab after `$LINE` in bash, and prints the completions.
 const PRESS_TAB: &str = r#"
 source <(milena completions bash)
 COMP_LINE=$LINE COMP_POINT=${#LINE}
@@ -16,7 +16,7 @@ echo "${COMPREPLY[@]}"
 "#;
 
 #[test]
-fn names_are_completed_as_the_cluster_has_them() {
+fn bash_completes_names_from_the_cluster() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "orders", "other", "-p", "1"], "");
     for group in ["billing", "x $(echo ran)", "shop:eu"] {
@@ -34,6 +34,7 @@ fn names_are_completed_as_the_cluster_has_them() {
         ("groups describe shop:", "eu"),
         ("groups reset billing --topic or", "orders"),
         ("groups reset --topic orders b", "billing"),
+        ("configs topic/or", "topic/orders"),
         ("settings topic/or", "topic/orders"),
         ("consume orders --key or", ""),
         ("cons", "consume"),
@@ -51,7 +52,7 @@ fn names_are_completed_as_the_cluster_has_them() {
 }
 
 #[test]
-fn zsh_and_fish_ask_for_the_same_names() {
+fn zsh_and_fish_complete_names() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "orders"], "");
     for (shell, call) in [("zsh", "_milena() {\n    _milena_names\n"), ("fish", "(__milena_names)")] {

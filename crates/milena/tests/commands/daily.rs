@@ -1,4 +1,5 @@
-//! What people do each day. Jobs that take a real consumer or a transaction are in `tests/page`, for page and command together.
+//! Tests for everyday operations. Scenarios that need a real consumer or a transaction are in `tests/page`,
+//! which covers the web console and the CLI together.
 
 use std::io::{BufRead as _, BufReader};
 
@@ -6,19 +7,19 @@ use serde_json::{Value, json};
 
 use super::{Broker, KEEP_OLD_RECORDS, columns, command, done, milena, until};
 
-/// What a command says whose words have no spaces.
+/// Runs a command line, split at spaces, and returns its stdout.
 fn run(broker: &Broker, line: &str) -> String {
     done(broker, &line.split(' ').collect::<Vec<_>>(), "")
 }
 
-/// Why it fails.
+/// Runs a command line that must fail, and returns its stderr.
 fn refusal(broker: &Broker, line: &str) -> String {
     let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), "");
     assert!(!said.ok, "{line}: {}", said.out);
     said.error
 }
 
-/// Writes values to partitions, so many seconds after 2020-03-01 14:30 UTC.
+/// Produces `(partition, seconds, value)` records, with timestamps in seconds after 2020-03-01 14:30 UTC.
 fn write(broker: &Broker, topic: &str, records: &[(i32, i64, &str)]) {
     let lines = records.iter().map(|(partition, second, value)| {
         json!({ "partition": partition, "timestamp": 1_583_073_000_000 + second * 1000, "value": value })
@@ -28,7 +29,7 @@ fn write(broker: &Broker, topic: &str, records: &[(i32, i64, &str)]) {
     done(broker, &["produce", topic, "--json"], &lines.collect::<String>());
 }
 
-/// The group `billing` has read partition 0 of `orders`, and stands at a record of partition 1.
+/// Starts a broker whose group `billing` has finished partition 0 of `orders` and is stalled in partition 1.
 fn with_stuck_group() -> Broker {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     run(&broker, "topics create orders -p 2");
@@ -38,21 +39,18 @@ fn with_stuck_group() -> Broker {
 }
 
 #[test]
-fn a_group_shows_its_record_and_the_command_that_skips_it() {
+fn stalled_group_shows_its_record_and_a_skip_command() {
     let broker = with_stuck_group();
     let health = run(&broker, "health");
-    assert!(health.starts_with("1 group stands still;") && health.contains("billing"), "{health}");
+    assert!(health.starts_with("1 consumer group is stalled;") && health.contains("billing"), "{health}");
     let listed = columns(&run(&broker, "groups"));
     assert_eq!(listed[0], "NAME STATE LAG BEHIND NOTE");
-    assert!(
-        listed[1].ends_with("stands still in partition 1 of orders: nobody reads this partition"),
-        "{listed:?}"
-    );
+    assert!(listed[1].ends_with("stalled in partition 1 of orders: no consumer is assigned"), "{listed:?}");
     let described = columns(&run(&broker, "groups describe billing"));
     for expected in [
         "Behind: ",
-        "Stands still at offset 1 of orders-1",
-        "Why: nobody reads this partition",
+        "Stalled at offset 1 of orders-1",
+        "Reason: no consumer is assigned",
         "Since: 20",
         "Written: 2020-03-01 14:30:02.000+00:00",
         r"Value: broken\u{1b}[2J\n",
@@ -65,11 +63,11 @@ fn a_group_shows_its_record_and_the_command_that_skips_it() {
     }
     assert!(columns(&run(&broker, "groups describe billing")).contains(&"Value: good".to_owned()));
     run(&broker, "groups reset billing --to end --yes");
-    assert!(run(&broker, "health").starts_with("All is well"));
+    assert!(run(&broker, "health").starts_with("Healthy"));
 }
 
 #[test]
-fn the_same_offset_committed_again_keeps_its_time() {
+fn recommitting_an_offset_keeps_its_timestamp() {
     let broker = with_stuck_group();
     let since = || {
         let groups: Value = serde_json::from_str(&run(&broker, "groups describe billing -o json")).unwrap();
@@ -92,8 +90,7 @@ fn watch_shows_the_partitions_that_lag() {
     let rows: Vec<String> = lines.filter(|line| line.starts_with("orders")).take(2).collect();
     child.kill().unwrap();
     child.wait().unwrap();
-    let lags =
-        |row: &&String| row.starts_with("orders 1 1 3 2 ") && row.ends_with("nobody reads this partition");
+    let lags = |row: &&String| row.starts_with("orders 1 1 3 2 ") && row.ends_with("no consumer is assigned");
     assert_eq!(columns(&rows.join("\n")).iter().filter(lags).count(), 2, "{rows:?}");
 }
 
@@ -116,7 +113,7 @@ fn records_keep_the_order_of_their_partition_and_then_follow() {
 }
 
 #[test]
-fn every_answer_is_sorted_by_any_of_its_columns() {
+fn output_sorts_by_any_column() {
     let broker = with_stuck_group();
     run(&broker, "topics create empty");
     assert_eq!(run(&broker, "topics --sort records -o name"), "orders\nempty\n");
@@ -126,13 +123,13 @@ fn every_answer_is_sorted_by_any_of_its_columns() {
 }
 
 #[test]
-fn advice_is_about_what_went_wrong() {
+fn errors_come_with_matching_hints() {
     let broker = with_stuck_group();
     for (line, advice) in [
-        ("topics create new --set retension=1", "of any topic that exists"),
-        ("topics alter orders --set retention.ms=6M", "retention.ms takes a number, or a time"),
-        ("groups reset new --topic orders --by 1", "--to gives the group one"),
-        ("settings broker/7", "`milena brokers`"),
+        ("topics create new --set retension=1", "on any existing topic"),
+        ("topics alter orders --set retention.ms=6M", "retention.ms must be a number or a duration"),
+        ("groups reset new --topic orders --by 1", "Use --to to set one"),
+        ("configs broker/7", "`milena brokers`"),
         ("log-levels root=loud", "error, warn, info"),
     ] {
         let error = refusal(&broker, line);
@@ -141,12 +138,12 @@ fn advice_is_about_what_went_wrong() {
 }
 
 #[test]
-fn three_brokers_make_three_replicas_even_while_one_is_away() {
+fn default_replication_factor_counts_stopped_brokers() {
     let broker = Broker::start(3, &[]);
-    assert!(!run(&broker, "brokers").contains("away"));
+    assert!(!run(&broker, "brokers").contains("down"));
     broker.order(&["stop", "2"]);
-    until("it is away, although it holds nothing", || run(&broker, "brokers").contains("away"));
-    assert!(run(&broker, "health").starts_with("1 broker away"));
+    until("the broker is down, although it has no replicas", || run(&broker, "brokers").contains("down"));
+    assert!(run(&broker, "health").starts_with("1 broker down"));
     run(&broker, "topics create orders");
     assert_eq!(columns(&run(&broker, "topics"))[1], "orders 1 3 1 under-replicated");
     let told = Broker::start(3, &["--config", "default.replication.factor=1"]);
@@ -170,7 +167,7 @@ fn a_client_is_listed_while_it_is_connected() {
 }
 
 #[test]
-fn the_log_level_of_a_module_changes_while_its_broker_runs() {
+fn log_levels_change_at_runtime() {
     let broker = Broker::start(1, &[]);
     let shows = |row: &str| columns(&run(&broker, "log-levels")).contains(&row.to_owned());
     assert!(shows("0 root WARN"));

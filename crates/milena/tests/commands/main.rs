@@ -1,4 +1,4 @@
-//! The program against a real broker.
+//! Runs the `milena` binary against real brokers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod completions;
@@ -13,17 +13,17 @@ use std::{
 
 use milena_test_support::standalone::{Broker, until};
 
-/// What a command said.
+/// The exit status and output of a command.
 struct Said {
     ok: bool,
     out: String,
     error: String,
 }
 
-/// Runs `milena` with these words against a broker.
+/// Runs `milena` with these arguments and standard input against a broker.
 fn milena(broker: &Broker, words: &[&str], input: &str) -> Said {
     let mut child = command(broker, words).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // A command that fails at once does not read.
+    // A command that fails immediately does not read its input.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     let output = child.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -40,30 +40,30 @@ fn command(broker: &Broker, words: &[&str]) -> Command {
     command
 }
 
-/// What a command says that succeeds.
+/// Runs a command that must succeed, and returns its stdout.
 fn done(broker: &Broker, words: &[&str], input: &str) -> String {
     let said = milena(broker, words, input);
     assert!(said.ok, "{words:?}: {}", said.error);
     said.out
 }
 
-/// Lines, each with its columns a space apart.
+/// Splits text into lines, and collapses the padding between columns to one space.
 fn columns(text: &str) -> Vec<String> {
     text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
 }
 
-/// Keeps a broker from deleting records of long ago in the middle of a test.
+/// Broker arguments that keep retention from deleting records with old timestamps during a test.
 const KEEP_OLD_RECORDS: [&str; 2] = ["--config", "log.retention.ms=-1"];
-/// Lets a topic take [`four_records`].
+/// The topic config that allows the future timestamps of [`four_records`].
 const TAKE_FUTURE: &str = "--set=message.timestamp.after.max.ms=999999d";
 
-/// Four records from the future: however slow the test is, no group is behind them in time.
+/// Returns four records with future timestamps, so that no group has a time lag however slow the test is.
 fn four_records() -> String {
     "{\"value\":\"v\",\"timestamp\":\"2999-01-01T00:00:00Z\"}\n".repeat(4)
 }
 
 #[test]
-fn topics_are_made_changed_and_deleted() {
+fn topics_are_created_altered_and_deleted() {
     let broker = Broker::start(1, &[]);
     let said = done(&broker, &["topics", "create", "orders", "-p", "2", "--set", "retention.ms=60000"], "");
     assert_eq!(said, "topic/orders created\n");
@@ -92,17 +92,17 @@ fn topics_are_made_changed_and_deleted() {
         described.contains("cleanup.policy=compact") && !described.contains("retention.ms"),
         "{described}"
     );
-    let settings = done(&broker, &["settings", "topic/orders", "--changed"], "");
+    let settings = done(&broker, &["configs", "topic/orders", "--changed"], "");
     assert_eq!(columns(&settings)[1], "cleanup.policy compact delete topic");
-    done(&broker, &["settings", "unset", "topic/orders", "cleanup.policy"], "");
-    assert_eq!(done(&broker, &["settings", "topic/orders", "--changed", "-o", "name"], ""), "");
+    done(&broker, &["configs", "unset", "topic/orders", "cleanup.policy"], "");
+    assert_eq!(done(&broker, &["configs", "topic/orders", "--changed", "-o", "name"], ""), "");
 
     let missing = milena(&broker, &["topics", "describe", "order"], "");
     assert!(!missing.ok && missing.error.contains("there is no topic order"), "{}", missing.error);
     let missing = milena(&broker, &["topics", "alter", "order", "--set", "retention.ms=1"], "");
     assert!(!missing.ok && missing.error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", missing.error);
     let missing = milena(&broker, &["topics", "delete", "order"], "");
-    assert!(missing.error.contains("there is no topic order"), "it is not asked first: {}", missing.error);
+    assert!(missing.error.contains("there is no topic order"), "fails before prompting: {}", missing.error);
     assert_eq!(done(&broker, &["get", "topics", "-o", "name"], ""), "orders\n");
     let asked = milena(&broker, &["topics", "delete", "ord*"], "");
     assert!(!asked.ok && asked.error.contains("--yes"), "{}", asked.error);
@@ -111,7 +111,7 @@ fn topics_are_made_changed_and_deleted() {
 }
 
 #[test]
-fn records_go_in_and_come_out() {
+fn produce_and_consume_round_trip() {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     done(&broker, &["topics", "create", "sample", "-p", "3"], "");
     let json = r#"{"key":"k","value":{"a":{"b":4}},"headers":{"t":"y"},"timestamp":"2001-01-01T00:00:00Z"}"#;
@@ -127,7 +127,7 @@ fn records_go_in_and_come_out() {
         lines.sort_unstable();
         lines
     };
-    // Programs get bytes as they are.
+    // Piped template output is not escaped.
     assert_eq!(sorted(template(&[])), ["=one", "=two\x1b[31m", "k=three:3", "k={\"a\":{\"b\":4}}"]);
     assert_eq!(template(&["--header", "h=^x$"]), "k=three:3\n");
     assert_eq!(template(&["--value", "^t", "--key", "k"]), "k=three:3\n");
@@ -139,17 +139,17 @@ fn records_go_in_and_come_out() {
         done(&broker, &["consume", "sample", "--from-beginning", "--template", "{value.a.b}"], "").trim(),
         "4"
     );
-    // What a terminal would obey is text for people.
+    // The default format escapes terminal control sequences.
     let people = done(&broker, &["consume", "sample", "--value", "two"], "");
     assert!(people.ends_with(" two\\u{1b}[31m\n"), "{people:?}");
 
-    // What is read as JSON can be written again.
+    // JSON output is valid input for `produce --json`.
     done(&broker, &["topics", "create", "copy", "-p", "3"], "");
     let read = done(&broker, &["consume", "sample", "-o", "json"], "");
     done(&broker, &["produce", "copy", "--json"], &read);
     assert_eq!(sorted(done(&broker, &["consume", "copy", "-o", "json"], "")), sorted(read));
 
-    // As editors and other systems write it; what stands before a mistake is written.
+    // A byte order mark and CRLF are accepted. Lines before an invalid line are written.
     done(&broker, &["topics", "create", "typed", "-p", "1"], "");
     let typed = "\u{feff}{\"value\":\"one\"}\r\n\r\n{\"value\":\"two\"}\r\n{\"valu\":1}\n{}\n";
     let wrong = milena(&broker, &["produce", "typed", "--json"], typed);
@@ -162,7 +162,7 @@ fn records_go_in_and_come_out() {
 }
 
 #[test]
-fn new_records_are_shown_as_they_come() {
+fn follow_prints_new_records() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "-p", "2"], "");
     done(&broker, &["produce", "sample"], "old\nlast\n");
@@ -178,7 +178,7 @@ fn new_records_are_shown_as_they_come() {
 }
 
 #[test]
-fn nothing_is_waited_for_that_nobody_reads() {
+fn follow_exits_when_stdout_closes() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "-p", "1"], "");
     done(&broker, &["produce", "sample"], "only\n");
@@ -190,9 +190,9 @@ fn nothing_is_waited_for_that_nobody_reads() {
 }
 
 #[test]
-fn the_command_line_outranks_the_environment() {
+fn flags_override_the_environment() {
     let broker = Broker::start(1, &[]);
-    // No cluster is where this file leads; the broker that the environment names is another one.
+    // The kubeconfig is empty, and `--cluster` must not fall back to the broker in the environment.
     let none = tempfile::NamedTempFile::new().unwrap();
     let output = command(&broker, &["--cluster", "demo", "topics"])
         .env("KUBECONFIG", none.path())
@@ -205,7 +205,7 @@ fn the_command_line_outranks_the_environment() {
 }
 
 #[test]
-fn a_group_is_reset_after_it_was_shown_what_changes() {
+fn group_reset_previews_and_applies_changes() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "-p", "1", TAKE_FUTURE], "");
     done(&broker, &["produce", "sample", "--json"], &four_records());
@@ -227,7 +227,7 @@ fn a_group_is_reset_after_it_was_shown_what_changes() {
 }
 
 #[test]
-fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
+fn single_partition_reset_and_uncommitted_partitions() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "empty", "-p", "3", TAKE_FUTURE], "");
     for partition in ["0", "1", "2"] {
@@ -239,17 +239,20 @@ fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
         let described = columns(&done(&broker, &["groups", "describe", group], ""));
         described.into_iter().filter(|line| line.starts_with("sample ") || line.starts_with("Lag")).collect()
     };
-    // It has read partition 1 alone.
+    // The group has an offset only in partition 1.
     assert!(reset(&["--topic", "sample:1", "--to", "1"]).ok);
     let begun = [
-        "Lag: 3 (1 of 3 partitions begun; the others have 8 records)",
+        "Lag: 3 (2 of 3 partitions have no committed offset; they hold 8 records)",
         "sample 0 - 4 - -",
         "sample 1 1 4 3 -",
         "sample 2 - 4 - -",
     ];
     assert_eq!(state("billing"), begun);
     let groups = done(&broker, &["groups"], "");
-    assert_eq!(columns(&groups), ["NAME STATE LAG NOTE", "billing Empty 3 1 of 3 partitions begun"]);
+    assert_eq!(
+        columns(&groups),
+        ["NAME STATE LAG NOTE", "billing Empty 3 2 of 3 partitions have no committed offset"]
+    );
     let json = done(&broker, &["groups", "-o", "json"], "");
     assert!(json.contains("\"begunPartitions\": 1") && json.contains("\"unread\": 8"), "{json}");
 
@@ -262,7 +265,7 @@ fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
     }
     assert_eq!(state("billing")[1..], ["sample 0 0 4 4 -", "sample 1 0 4 4 -", "sample 2 2 4 2 -"]);
     let which = reset(&["--partition", "2", "--by", "1"]);
-    assert!(!which.ok && which.error.contains("--topic"), "it reads two topics: {}", which.error);
+    assert!(!which.ok && which.error.contains("--topic"), "the group consumes two topics: {}", which.error);
     let missing = reset(&["--topic", "sample:7", "--by", "1"]);
     assert!(!missing.ok && missing.error.contains("partition 7"), "{}", missing.error);
     assert!(!reset(&["--topic", "sample:x", "--by", "1"]).ok);
@@ -270,7 +273,7 @@ fn one_partition_is_reset_alone_and_what_has_not_begun_is_told() {
 }
 
 #[test]
-fn the_first_records_are_those_of_all_partitions() {
+fn limit_and_tail_merge_partitions_by_timestamp() {
     let broker = Broker::start(1, &KEEP_OLD_RECORDS);
     done(&broker, &["topics", "create", "one", "two", "-p", "3"], "");
     let line = |time: i64, partition: i64| {
@@ -279,7 +282,7 @@ fn the_first_records_are_those_of_all_partitions() {
             1_772_375_400_000 + time * 1000
         )
     };
-    // Partition 0 has the most, and partition 2 the last.
+    // Partition 0 has the most records, and partition 2 has the last one.
     let times =
         |from: i64, to: i64| (from..to).map(|time| line(time, if time % 3 == 1 { 1 } else { time % 2 * 2 }));
     done(&broker, &["produce", "one", "--json"], &times(0, 300).collect::<String>());
@@ -298,7 +301,7 @@ fn the_first_records_are_those_of_all_partitions() {
     let json = done(&broker, &["consume", "one", "two", "--tail", "1", "-o", "json"], "");
     assert!(json.starts_with("{\"topic\":\"two\",\"partition\":"), "{json}");
 
-    // A copy with fewer partitions: the key decides.
+    // Copying to a topic with fewer partitions requires `--by-key`.
     done(&broker, &["topics", "create", "copy", "-p", "1"], "");
     let all = done(&broker, &["consume", "one", "-o", "json"], "");
     assert!(milena(&broker, &["produce", "copy", "--json"], &all).error.contains("--by-key"));
@@ -309,11 +312,11 @@ fn the_first_records_are_those_of_all_partitions() {
 }
 
 #[test]
-fn settings_are_read_and_written_as_people_say_them() {
+fn configs_accept_and_show_units() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "other", "--set", "retention.ms=1d"], "");
-    done(&broker, &["settings", "set", "topic/sample", "segment.bytes=512MiB"], "");
-    let settings = columns(&done(&broker, &["settings", "topic/sample"], ""));
+    done(&broker, &["configs", "set", "topic/sample", "segment.bytes=512MiB"], "");
+    let settings = columns(&done(&broker, &["configs", "topic/sample"], ""));
     assert_eq!(
         settings[1..3],
         [
@@ -322,10 +325,10 @@ fn settings_are_read_and_written_as_people_say_them() {
         ]
     );
     assert!(settings.len() > 10, "the others follow: {settings:?}");
-    let json = done(&broker, &["settings", "topic/sample", "segment.bytes", "-o", "json"], "");
+    let json = done(&broker, &["configs", "topic/sample", "segment.bytes", "-o", "json"], "");
     assert!(json.contains("\"value\": \"536870912\""), "{json}");
     let grown = milena(&broker, &["topics", "alter", "sample", "-p", "4"], "");
-    assert!(grown.ok && grown.error.contains("keys go to another partition"), "{}", grown.error);
+    assert!(grown.ok && grown.error.contains("map to a different partition"), "{}", grown.error);
     let sorted = |by: &str| done(&broker, &["topics", "--sort", by, "-o", "wide"], "");
     assert!(columns(&sorted("partitions"))[1].starts_with("sample 4"));
     assert!(columns(&sorted("-partitions"))[1].starts_with("other 1"));
@@ -334,7 +337,7 @@ fn settings_are_read_and_written_as_people_say_them() {
 }
 
 #[test]
-fn a_partition_that_is_not_well_says_why() {
+fn health_explains_under_replication() {
     let broker = Broker::start(3, &[]);
     done(
         &broker,
@@ -343,22 +346,22 @@ fn a_partition_that_is_not_well_says_why() {
     );
     assert_eq!(columns(&done(&broker, &["brokers"], "")).len(), 4);
     assert!(done(&broker, &["log-dirs"], "").contains("ok"));
-    assert_eq!(done(&broker, &["health"], ""), "All is well: 3 brokers, 1 partition.\n");
+    assert_eq!(done(&broker, &["health"], ""), "Healthy: 3 brokers, 1 partition.\n");
     broker.order(&["stop", "2"]);
-    until("the broker is missed", || {
+    until("the stopped broker is reported", || {
         let said = milena(&broker, &["health"], "");
-        !said.ok && said.out.contains("broker 2 does not run") && said.out.contains("under-replicated")
+        !said.ok && said.out.contains("broker 2 is down") && said.out.contains("under-replicated")
     });
     let said = milena(&broker, &["health"], "").out;
-    assert!(said.starts_with("Not well: 1 of 1 partition; 2 brokers running, away: 2."), "{said}");
-    assert_eq!(columns(&done(&broker, &["brokers"], ""))[3], "2 away - 0 1");
-    assert!(columns(&done(&broker, &["log-dirs"], "")).contains(&"2 - away - - - -".to_owned()));
+    assert!(said.starts_with("Unhealthy: 1 of 1 partition; 2 brokers running, down: 2."), "{said}");
+    assert_eq!(columns(&done(&broker, &["brokers"], ""))[3], "2 down - 0 1");
+    assert!(columns(&done(&broker, &["log-dirs"], "")).contains(&"2 - down - - - -".to_owned()));
 }
 
 #[test]
 fn quotas_and_transactions_are_listed() {
     let broker = Broker::start(1, &[]);
-    assert!(milena(&broker, &["quotas"], "").error.contains("Nobody has a quota"));
+    assert!(milena(&broker, &["quotas"], "").error.contains("No quotas are set"));
     done(
         &broker,
         &["quotas", "set", "user/alice,client/app", "producer_byte_rate=1MiB", "request_percentage=12.5"],
@@ -380,9 +383,9 @@ fn quotas_and_transactions_are_listed() {
     assert!(milena(&broker, &["transactions"], "").error.contains("No transaction is open"));
 }
 
-/// On a terminal nothing looks as if the command had not worked.
+/// Empty output on a terminal would look as if the command had failed.
 #[test]
-fn on_a_terminal_it_is_said_that_there_is_nothing() {
+fn empty_result_is_explained_on_a_terminal() {
     let broker = Broker::start(1, &[]);
     done(&broker, &["topics", "create", "sample", "-p", "1"], "");
     let said = |words: &[&str]| {
@@ -394,19 +397,21 @@ fn on_a_terminal_it_is_said_that_there_is_nothing() {
         let mut child = command(&broker, words).stderr(theirs).spawn().unwrap();
         assert!(child.wait().unwrap().success());
         let mut said = String::new();
-        // The other end is closed by now: that is an error once all is read.
+        // The other end is closed, so the read fails after the last byte.
         let _ = File::from(ours).read_to_string(&mut said);
         said
     };
     assert!(said(&["consume", "sample"]).contains("There are no records."));
     done(&broker, &["produce", "sample"], "one\ntwo\n");
-    assert!(said(&["consume", "sample", "--value", "x"]).contains("None of 2 records has that, back to 20"));
-    assert!(said(&["consume", "sample", "--from", "end"]).contains("-f waits"));
+    assert!(
+        said(&["consume", "sample", "--value", "x"]).contains("No match in 2 records, searched back to 20")
+    );
+    assert!(said(&["consume", "sample", "--from", "end"]).contains("Use -f to wait"));
     assert_eq!(said(&["consume", "sample"]), "");
 }
 
 #[test]
-fn what_is_no_broker_is_named() {
+fn wrong_port_or_protocol_is_reported() {
     let broker = Broker::start(1, &[]);
     let http = format!("127.0.0.1:{}", broker.port - 1);
     let said = milena(&broker, &["-b", &http, "topics"], "");

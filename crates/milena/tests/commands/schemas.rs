@@ -1,4 +1,4 @@
-//! `milena schemas`, and records that are read and written by schema.
+//! Tests for `milena schemas`, and for producing and consuming records with schemas.
 
 use std::fs;
 
@@ -15,7 +15,7 @@ fn order(fields: &[&str]) -> String {
     format!(r#"{{"type": "record", "name": "Order", "fields": [{}]}}"#, fields.join(", "))
 }
 
-/// A broker with the topic `orders`, and the URL of its registry.
+/// Starts a broker with the topic `orders`, and returns it with the URL of its registry.
 fn start() -> (Broker, String) {
     let address = format!("127.0.0.1:{}", free_ports(1));
     let broker =
@@ -28,7 +28,7 @@ fn run(broker: &Broker, line: &str, input: &str) -> String {
     done(broker, &line.split(' ').collect::<Vec<_>>(), input)
 }
 
-/// All that a command says that fails.
+/// Runs a command line that must fail, and returns its stdout and stderr.
 fn refusal(broker: &Broker, line: &str, input: &str) -> String {
     let said = milena(broker, &line.split(' ').collect::<Vec<_>>(), input);
     assert!(!said.ok, "{line}: {}", said.out);
@@ -55,11 +55,11 @@ fn subjects_are_registered_compared_and_deleted() {
     assert_says(&run(&broker, register, &order(&[TOTAL])), &["unchanged: version 1"]);
     assert_says(
         &refusal(&broker, register, &order(&[TOTAL, CITY])),
-        &["would break readers", "city", "default"],
+        &["is incompatible with", "city", "default"],
     );
     assert_says(
         &refusal(&broker, "schemas check orders-value -", &order(&[TOTAL, CITY])),
-        &["refused", "city"],
+        &["rejected", "city"],
     );
     assert_says(&refusal(&broker, "schemas check orders-value -", "{\"type\": \"recrod\"}"), &["recrod"]);
     assert_says(&run(&broker, "schemas check orders-value -", &order(&[TOTAL, NOTE])), &["is compatible"]);
@@ -76,7 +76,7 @@ fn subjects_are_registered_compared_and_deleted() {
     assert_eq!(shown, serde_json::from_str::<Value>(&order(&[TOTAL])).unwrap());
 
     run(&broker, "groups reset billing --topic orders --to beginning --yes", "");
-    assert_says(&run(&broker, "groups describe billing --still-after 0s", ""), &["{\"total\":1}"]);
+    assert_says(&run(&broker, "groups describe billing --stalled-after 0s", ""), &["{\"total\":1}"]);
     let basket = r#"{"type": "record", "name": "Basket", "fields": [{"name": "order", "type": "Order"}]}"#;
     run(&broker, "schemas register a/basket --reference Order=orders-value:1", basket);
     let described = columns(&run(&broker, "describe schema orders-value", "")).join("\n");
@@ -111,14 +111,14 @@ fn subjects_are_registered_compared_and_deleted() {
     run(&broker, "schemas delete orders-value --version 2 --permanent --yes", "");
     let said = milena(&broker, &["consume", "orders"], "");
     assert!(said.ok && said.out.lines().count() == 3, "{}", said.out);
-    assert_eq!(said.error, "warning: the value at 0:1 is shown as it is: there is no schema with id 2\n");
+    assert_eq!(said.error, "warning: cannot decode the value at 0:1: there is no schema with id 2\n");
 }
 
 #[test]
 fn records_are_written_and_read_by_schema() {
     let (broker, url) = start();
     run(&broker, "produce orders", "plain\n");
-    assert_eq!(run(&broker, "topics --internal -o name", ""), "orders\n", "nothing makes _schemas yet");
+    assert_eq!(run(&broker, "topics --internal -o name", ""), "orders\n", "_schemas is not created yet");
     run(&broker, "schemas register orders-value", &order(&[TOTAL, NOTE]));
     run(&broker, "schemas register orders-key", "\"string\"");
     run(&broker, "produce orders -K :", "k-7:{\"total\": 21, \"note\": \"Köln\"}\n");
@@ -137,7 +137,7 @@ fn records_are_written_and_read_by_schema() {
     run(&broker, "produce orders --json", "{\"key\": \"k-7\", \"value\": null}\n");
     assert_eq!(last_record(&broker, "orders")["value"], Value::Null);
 
-    // A copy has the same bytes, also in a cluster without these schemas; an edit counts.
+    // A copy keeps the same bytes, even in a cluster without these schemas. Edited JSON is encoded again.
     let line = run(&broker, "consume orders --from 1 --limit 1 -o json", "");
     let (other, _) = start();
     for cluster in [&broker, &other] {
@@ -147,7 +147,7 @@ fn records_are_written_and_read_by_schema() {
     run(&broker, "produce orders --json", &line.replace("\"total\":21", "\"total\":22"));
     assert_eq!(last_record(&broker, "orders")["value"], json!({ "total": 22, "note": "Köln" }));
 
-    // The registry of another cluster.
+    // Use the registry of another cluster.
     let named = format!("-X schema.registry.url={url}");
     run(&other, &format!("produce orders {named}"), "{\"total\": 5}\n");
     assert_eq!(run(&other, &format!("consume orders {named} --template {{value.total}},"), ""), "21,5,");
@@ -188,7 +188,7 @@ fn protobuf_json_schema_and_schemas_in_headers() {
 
     let shown: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
     let guid = u128::from_str_radix(&shown["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
-    // Its own magic byte, the GUID, and the indexes of the second message.
+    // The header's magic byte, the GUID, and the indexes of the second message type.
     let header = [&[1][..], &guid.to_be_bytes(), &[2, 2]].concat();
     let header = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, header);
     let line =
@@ -216,7 +216,7 @@ fn produce_does_not_change_the_type_of_a_value() {
 }
 
 #[test]
-fn objects_are_checked_before_they_are_applied() {
+fn kafka_schema_manifests_are_checked() {
     let (broker, _) = start();
     run(&broker, "schemas register orders-value", &order(&[TOTAL]));
     let object = |name: &str, mut spec: Value, schema: &str| {

@@ -1,21 +1,22 @@
-//! Where records come from: the readers of one topic or several.
+//! Merges the readers of one or more topics into one stream of records.
 
 use futures::future::select_all;
 use milena_admin::{Cluster, InOrder, Query, Reader, Record, Result};
 
-/// Records, each with the place of its topic among those that were asked for.
+/// Records, each with the index of its topic in the list of queries.
 pub type Records = Vec<(usize, Record)>;
 
-/// Reads topics.
+/// The readers of the requested topics.
 pub enum RecordSource {
-    /// The oldest record first, up to where the topics end now.
+    /// Reads in timestamp order, up to the current end offsets.
     InOrder { reader: InOrder, then_follows: bool },
-    /// As they come: that is quicker, and has no end where it follows.
+    /// Reads in arrival order. This is faster, and can follow new records indefinitely.
     AsTheyCome(Vec<(usize, Reader)>),
 }
 
 impl RecordSource {
-    /// Begins where the queries say. What follows comes in no order of time: it is not known what others are about to write.
+    /// Opens one reader per query. Followed records are not in timestamp order, because other partitions may
+    /// yet receive older ones.
     pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<RecordSource> {
         let follows = queries.iter().any(|query| query.follow);
         let mut readers = Vec::with_capacity(queries.len());
@@ -28,7 +29,7 @@ impl RecordSource {
         })
     }
 
-    /// The newest records of all, and what comes behind them.
+    /// Returns the newest `limit` records across all topics, and a source that continues after them.
     pub async fn behind_newest(
         cluster: &Cluster,
         queries: Vec<Query>,
@@ -37,7 +38,8 @@ impl RecordSource {
         let (mut newest, mut readers) = (Vec::new(), Vec::with_capacity(queries.len()));
         for (place, query) in queries.into_iter().enumerate() {
             let (records, reader) = cluster.newest(&query).await?;
-            // The latest time so far: a record with an earlier one stays behind its predecessors.
+            // Sort by the running maximum, so that a record with an earlier timestamp stays after its
+            // predecessors.
             let mut latest = None;
             for record in records {
                 latest = latest.max(record.timestamp);
@@ -51,7 +53,7 @@ impl RecordSource {
         Ok((newest, RecordSource::AsTheyCome(readers)))
     }
 
-    /// The next records; none where all is read. It may be dropped while it waits, and called again.
+    /// Returns the next records, or `None` at the end. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Records>> {
         let readers = match self {
             RecordSource::InOrder { reader, then_follows } => {
@@ -71,7 +73,7 @@ impl RecordSource {
             let ((place, records), ended, _) = select_all(next).await;
             match records? {
                 Some(records) => {
-                    // A busy topic is not to keep the others from their turn.
+                    // Rotate, so that a busy topic cannot starve the others.
                     readers.rotate_left(1);
                     return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
                 }

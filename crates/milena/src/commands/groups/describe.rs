@@ -11,19 +11,19 @@ use crate::{
     output::{Cell, Out, Style, Table, count, escape, template::time_and_zone, terminal_size},
 };
 
-/// How often lag is looked at.
+/// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
-/// So many waiting records are shown in full; `-o wide` shows all.
+/// Maximum number of pending records shown in detail. `-o wide` shows all.
 const SHOWN_WAITING: usize = 3;
-/// Lines of a terminal that `--watch` needs for other things than partitions.
+/// Terminal lines that `--watch` needs in addition to the partition rows.
 const WATCH_HEAD_LINES: usize = 9;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Which groups
+    /// Groups to describe
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
-    /// Show the partitions that lag, anew every two seconds
+    /// Show only lagging partitions, and refresh every 2 seconds
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
@@ -47,7 +47,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
                     show(group, args.watch, out)?;
                 }
             }
-            // A line each time: programs see where one ends.
+            // One line per refresh, so that scripts can split the output.
             Output::Json if args.watch => out.json_line(&groups)?,
             _ => out.show(&groups, |group| group.name.clone(), |_, _| Table::new(&[]))?,
         }
@@ -67,7 +67,7 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
     let lag = group.lag().map_or_else(|| "-".to_owned(), |lag| lag.to_string());
     let Standing { begun, behind_ms, .. } = Standing::of(&group.progress);
     let rest = match begun.is_partly() {
-        true => format!(" ({begun}; the others have {})", count(begun.unread, "record")),
+        true => format!(" ({begun}; they hold {})", count(begun.unread, "record")),
         false => String::new(),
     };
     out.say(&format!("Lag:      {lag}{rest}"))?;
@@ -84,10 +84,10 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
             Reverse((it.waiting.as_ref().is_some_and(|it| it.stands_still), it.lag, it.unread))
         });
         if partitions.is_empty() {
-            return Ok(out.say("No partition lags.")?);
+            return Ok(out.say("No partition has lag.")?);
         }
         if let Some((_, rows)) = terminal_size().filter(|_| out.is_terminal()) {
-            // What is above the terminal's edge could not be written anew.
+            // Rows that scroll off the terminal cannot be redrawn.
             most_rows = rows.saturating_sub(WATCH_HEAD_LINES);
         }
     }
@@ -108,24 +108,25 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> Done {
     }
     if waiting.len() > shown {
         out.say(&format!(
-            "\nRecords wait in {}: -o wide shows them.",
+            "\nRecords are pending in {}. Use -o wide to show them.",
             count(waiting.len() - shown, "more partition")
         ))?;
     }
     Ok(())
 }
 
-/// The record at which a group stands, since when, why, and the command that skips it.
+/// Prints the group's next record in a partition, how long and why it has waited, and the command that skips
+/// it.
 fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mut Out) -> Done {
     let place = format!("{}:{}", at.topic, at.partition);
     let offset = waiting.record.as_ref().map(|record| record.offset).or(at.committed).unwrap_or_default();
-    let stands = if waiting.stands_still { "Stands still" } else { "Stands" };
+    let stands = if waiting.stands_still { "Stalled" } else { "Next record" };
     out.say(&format!("\n{stands} at offset {offset} of {}-{}", at.topic, at.partition))?;
     let mut line = |title: &str, text: Option<String>| match text {
         Some(text) => out.say(&format!("  {title:<9}{}", escape::line(&text))),
         None => Ok(()),
     };
-    line("Why:", waiting.reason.clone())?;
+    line("Reason:", waiting.reason.clone())?;
     line("Since:", waiting.since.map(|since| time_and_zone(Some(since))))?;
     let Some(record) = &waiting.record else { return Ok(()) };
     line(
@@ -134,7 +135,7 @@ fn show_waiting(group: &GroupDetails, at: &Progress, waiting: &Waiting, out: &mu
     )?;
     line("Key:", record.key.clone())?;
     line("Value:", record.value.clone())?;
-    // By offset, so that the command skips no second record when it is run twice.
+    // Use an absolute offset, so that running the command twice does not skip a second record.
     let (name, place) = (escape::shell_word(&group.name), escape::shell_word(&place));
     let skip = format!("milena groups reset {name} --topic {place} --to {}", offset.saturating_add(1));
     Ok(line("To skip:", (waiting.stands_still && !waiting.in_transaction).then_some(skip))?)
@@ -152,7 +153,7 @@ fn progress(progress: &[&Progress], is_share: bool, with_reasons: bool) -> Table
             None => Cell::maybe(None::<i64>),
         };
         let waiting = it.waiting.as_ref();
-        let not_begun = it.committed.is_none().then_some("not begun");
+        let not_begun = it.committed.is_none().then_some("no committed offset");
         let cells = [
             it.topic.as_str().into(),
             it.partition.into(),

@@ -11,60 +11,63 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Which group
+    /// Group to reset
     group: String,
-    /// Where it is to go on: beginning, end, an offset or a time ('2 hours ago')
-    #[arg(long, value_name = "PLACE", value_parser = destination, required_unless_present = "by")]
+    /// New position: beginning, end, an offset or a time ('2 hours ago')
+    #[arg(long, value_name = "POSITION", value_parser = destination, required_unless_present = "by")]
     to: Option<Destination>,
-    /// So many records further; back where it is negative
+    /// Shift the offsets by N. A negative N moves them back
     #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
     by: Option<i64>,
-    /// In which topics, or partitions of them; else in all of which it has committed offsets
+    /// Topics, or partitions of them, to reset [default: all with committed offsets]
     #[arg(long = "topic", value_name = "TOPIC[:N,N]", value_parser = part)]
     topics: Vec<Part>,
-    /// Only in these partitions of one topic
+    /// Reset only these partitions. Requires a single topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Make a share group, where there is no group of that name yet
+    /// Create a share group if the group does not exist
     #[arg(long)]
     share: bool,
-    /// Only show what would change
+    /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     leave: Leave,
 }
 
-/// A topic, and partitions of it, all if there are none.
+/// A topic and a list of its partitions. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Part {
     topic: String,
     partitions: Vec<i32>,
 }
 
-/// `orders`, or `orders:0,3` as in Kafka's own tool.
+/// Parses `orders` or `orders:0,3`, the syntax of `kafka-consumer-groups.sh`.
 fn part(text: &str) -> Result<Part, String> {
     let (topic, numbers) =
         text.split_once(':').map_or((text, None), |(topic, numbers)| (topic, Some(numbers)));
     let numbers =
         numbers.into_iter().flat_map(|numbers| numbers.split(',')).map(|number| number.trim().parse());
     let partitions =
-        numbers.collect::<Result<_, _>>().map_err(|_| "TOPIC or TOPIC:0,3 is expected".to_owned())?;
+        numbers.collect::<Result<_, _>>().map_err(|_| "expected TOPIC or TOPIC:0,3".to_owned())?;
     Ok(Part { topic: topic.to_owned(), partitions })
 }
 
 impl Args {
-    /// Leaves the partitions alone that nobody named.
+    /// Keeps only the changes to the partitions that `--topic` and `--partition` select.
     fn retain_named(&self, changes: &mut Vec<Change>) -> Done {
         let mut topics: Vec<&str> = changes.iter().map(|change| change.topic.as_str()).collect();
         topics.dedup();
         if !self.partition.is_empty() && topics.len() > 1 {
             let advice = format!(
-                "--topic says of which, as in --topic {}:{}.",
+                "Select the topic, for example with --topic {}:{}.",
                 topics.first().unwrap_or(&"TOPIC"),
                 self.partition.first().unwrap_or(&0)
             );
-            return Err(Stop::advise("--partition is for one topic, and the group reads several", advice));
+            return Err(Stop::advise(
+                "--partition requires a single topic, but the group consumes several",
+                advice,
+            ));
         }
         let of_topic = |part: &Part, topic: &str| part.topic == topic;
         let named = |topic: &str, partition: i32| {
@@ -76,8 +79,8 @@ impl Args {
         let missing = |topic: &str, partition: &i32| {
             let there = changes.iter().any(|change| change.topic == topic && change.partition == *partition);
             (!there).then(|| {
-                let error = format!("group {} has no offset in partition {partition} of topic {topic}", self.group);
-                Stop::advise(error, "--to gives it one, where there is such a partition; `milena groups describe` lists them.")
+                let error = format!("group {} has no committed offset in partition {partition} of topic {topic}", self.group);
+                Stop::advise(error, "If the partition exists, use --to to set an offset. Run `milena groups describe` to list the partitions.")
             })
         };
         let wanted =
@@ -98,7 +101,9 @@ fn destination(text: &str) -> Result<Destination, String> {
         Start::Latest => Destination::Place(Place::Latest),
         Start::Time(time) => Destination::Place(Place::Time(time)),
         Start::Offset(offset) => Destination::Offset(offset),
-        Start::Last(offsets) => return Err(format!("--by -{offsets} goes back so many records")),
+        Start::Last(offsets) => {
+            return Err(format!("to move back by {offsets} offsets, use --by -{offsets}"));
+        }
     })
 }
 
@@ -113,15 +118,21 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
     }
     if changes.is_empty() {
         let (place, advice) = match (topics.is_empty(), args.by) {
-            (true, _) => {
-                ("", "`milena groups` lists the groups; --topic and --to give a new one its offsets.")
+            (true, _) => (
+                "",
+                "Run `milena groups` to list the groups. To set the offsets of a new group, use --topic and --to.",
+            ),
+            (false, Some(_)) => {
+                (" in these topics", "--by requires a committed offset. Use --to to set one.")
             }
-            (false, Some(_)) => (" there", "--by counts from a committed offset; --to gives the group one."),
             (false, None) => {
-                return Err(Stop::advise("all these partitions are offline", "`milena health` tells why."));
+                return Err(Stop::advise(
+                    "all selected partitions are offline",
+                    "Run `milena health` to see why.",
+                ));
             }
         };
-        return Err(Stop::advise(format!("group {} has committed no offsets{place}", args.group), advice));
+        return Err(Stop::advise(format!("group {} has no committed offsets{place}", args.group), advice));
     }
     out.show(
         &changes,
@@ -134,14 +145,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> Done {
         !args.partition.is_empty() || args.topics.iter().any(|part| !part.partitions.is_empty());
     if args.by > Some(0) && moved > 1 && !names_partitions {
         eprintln!(
-            "warning: this skips records in {moved} partitions; --topic TOPIC:N moves partition N alone"
+            "warning: this skips records in {moved} partitions; use --topic TOPIC:N to move only partition N"
         );
     }
     if args.dry_run || moved == 0 {
-        let text = if args.dry_run { "\nNothing was changed." } else { "\nIt is there already." };
+        let text =
+            if args.dry_run { "\nNothing was changed." } else { "\nThe group is already at these offsets." };
         return Ok(out.say(text)?);
     }
-    let question = format!("Have group {} go on from there in {}?", args.group, count(moved, "partition"));
+    let question = format!("Reset the offsets of group {} in {}?", args.group, count(moved, "partition"));
     confirm(args.leave.yes, &question)?;
     match args.share {
         true => cluster.reset_share_group(&args.group, &changes).await?,

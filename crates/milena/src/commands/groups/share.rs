@@ -1,4 +1,4 @@
-//! What `milena groups describe` shows of a share group alone: records in flight, and dead letters.
+//! The share group sections of `milena groups describe`: in-flight records and dead letters.
 
 use milena_admin::{DeadLetters, GroupDetails};
 
@@ -7,7 +7,7 @@ use crate::{
     output::{Cell, Out, Style, Table, escape, template::time_and_zone},
 };
 
-/// So many rows of records in flight are shown; `-o wide` shows all.
+/// Maximum number of rows of in-flight records. `-o wide` shows all.
 const SHOWN_IN_FLIGHT: usize = 20;
 
 pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
@@ -15,7 +15,7 @@ pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
     group.dead_letters.as_ref().map_or(Ok(()), |letters| show_dead_letters(letters, out))
 }
 
-/// Those that were delivered most often come first.
+/// Prints the in-flight records, highest delivery count first.
 fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> Done {
     let all = group.progress.iter().flat_map(|at| at.in_flight.iter().map(move |records| (at, records)));
     let mut rows: Vec<_> = all.filter(|(_, records)| wide || records.state != "acknowledged").collect();
@@ -47,7 +47,7 @@ fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> Done {
         None if letters.newest.is_empty() => {
             return Ok(out.say(&format!("{head}: none among its newest records"))?);
         }
-        None => out.say(&format!("{head}, the newest first:"))?,
+        None => out.say(&format!("{head}, newest first:"))?,
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", ">OFFSET", ">DELIVERIES", "TIME", "REASON"]);
     for letter in &letters.newest {

@@ -1,4 +1,4 @@
-//! What `milena groups describe` shows of a Streams group alone: its tasks, and topics that it waits for.
+//! The Streams group sections of `milena groups describe`: tasks and missing topics.
 
 use milena_admin::StreamsDetails;
 

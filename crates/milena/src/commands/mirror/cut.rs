@@ -1,4 +1,4 @@
-//! `milena mirror cut` and `milena mirror back`
+//! `milena mirror cutover` and `milena mirror failback`
 
 use std::time::{Duration, Instant};
 
@@ -16,20 +16,20 @@ use crate::{
     output::{Out, count, escape},
 };
 
-/// How often the status is looked at.
+/// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// What is over by then needs no word of why it is not.
+/// Time to wait before printing progress, so that a fast switch prints none.
 const QUIET_TIME: Duration = Duration::from_secs(1);
-/// A reason that stays is told again after so long, for its numbers change.
+/// Minimum interval between progress messages with the same reason, whose numbers keep changing.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Which mirror [default: the only one]
+    /// Name of the mirror. Optional if there is only one
     #[arg(value_name = "MIRROR")]
     name: Option<String>,
-    /// How long to wait; what was asked for stays asked for afterwards
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = |text: &str| units::parse_duration(text).ok_or("a time such as 30s or 10m is expected"))]
+    /// How long to wait. The operation continues in the cluster after the timeout
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = |text: &str| units::parse_duration(text).ok_or("expected a duration such as 30s or 10m"))]
     timeout: i64,
 }
 
@@ -38,7 +38,10 @@ pub async fn run(args: &Args, order: MirrorOrder, yes: bool, cluster: &Cluster, 
         [only] => only.clone(),
         [] => return Err(Stop::because(NO_MIRRORS)),
         several => {
-            return Err(Stop::advise(format!("there are several mirrors: {}", names(several)), "Say which."));
+            return Err(Stop::advise(
+                format!("there are several mirrors: {}", names(several)),
+                "Pass the name of one.",
+            ));
         }
     };
     let was_so = mirror.has_done(order);
@@ -46,11 +49,13 @@ pub async fn run(args: &Args, order: MirrorOrder, yes: bool, cluster: &Cluster, 
         match order {
             MirrorOrder::CutWithoutSource => confirm(yes, &question(&mirror))?,
             MirrorOrder::Back if mirror.serving == "Here" && !mirror.keep_source_in_step => {
-                let error =
-                    format!("the source of {} lacks what was written here since the cut", mirror.name);
+                let error = format!(
+                    "cannot fail back mirror {}: its source lacks the records written here since the cutover",
+                    mirror.name
+                );
                 return Err(Stop::advise(
                     error,
-                    "The way back takes keepSourceInStep: true in the KafkaMirror.",
+                    "Failback requires keepSourceInStep: true in the KafkaMirror.",
                 ));
             }
             _ => {}
@@ -66,23 +71,23 @@ pub async fn run(args: &Args, order: MirrorOrder, yes: bool, cluster: &Cluster, 
     show_missing(&mirror, out)
 }
 
-/// Names the records that may be missing, as far as that is known before the cut.
+/// Returns the confirmation prompt for a cutover without the source. It lists the records that may be lost.
 fn question(mirror: &Mirror) -> String {
     let mut lines =
-        vec![format!("Without the source {} these records may be missing for good:", mirror.source)];
+        vec![format!("Without the source {}, these records may be lost permanently:", mirror.source)];
     lines.extend(mirror.topics.iter().map(|topic| {
         let (known, time) = (count(topic.records_behind, "record"), seconds(topic.seconds_behind));
-        format!("  {}: {known}, and whatever else the source took in the last {time}", topic.name)
+        format!("  {}: {known}, plus any that the source accepted in the last {time}", topic.name)
     }));
-    lines.extend(topics_not_listed(mirror).map(|more| format!("  and no more than that of {more}")));
+    lines.extend(topics_not_listed(mirror).map(|more| format!("  and {more} with at most that lag")));
     if mirror.topics.is_empty() {
-        lines.push("  all of them: no topic of the mirror is known".to_owned());
+        lines.push("  all records, because the mirror reports no topics".to_owned());
     }
-    lines.push(format!("Cut {} all the same?", mirror.name));
+    lines.push(format!("Cut over {} anyway?", mirror.name));
     lines.join("\n")
 }
 
-/// Waits until the order is carried out, and tells what holds it up.
+/// Waits until the cutover or failback completes, and prints what blocks it.
 async fn wait(
     mut mirror: Mirror,
     order: MirrorOrder,
@@ -93,33 +98,34 @@ async fn wait(
     let wanted = if order == MirrorOrder::Back { "Source" } else { "Here" };
     let (mut told, mut was_wanted): (Option<(String, String, Instant)>, bool) = (None, false);
     loop {
-        // Brokers that restart meanwhile do not end the order.
+        // Keep polling after an error, because a broker restart does not cancel the operation.
         let (reason, message) = match cluster.mirrors().await {
             Ok(all) => {
                 let found = all.into_iter().find(|one| one.name == mirror.name);
-                mirror =
-                    found.ok_or_else(|| Stop::because(format!("the mirror {} was deleted", mirror.name)))?;
+                mirror = found.ok_or_else(|| Stop::because(format!("mirror {} was deleted", mirror.name)))?;
                 if mirror.has_done(order) {
                     return Ok(mirror);
                 }
                 if was_wanted && mirror.wanted != wanted {
-                    let error = format!("somebody has set serving: {} meanwhile", mirror.wanted);
+                    let error = format!("spec.serving was changed to {} during the operation", mirror.wanted);
                     return Err(Stop::advise(
                         error,
-                        "Where a file or Git has the KafkaMirror, change spec.serving there.",
+                        "If the KafkaMirror is managed in a file or in Git, change spec.serving there.",
                     ));
                 }
                 was_wanted |= mirror.wanted == wanted;
                 match mirror.ready().filter(|_| mirror.is_current) {
                     Some(ready) => (ready.reason.clone(), ready.message.clone()),
-                    None => ("NotSeenYet".to_owned(), "the operator has not acted on it yet".to_owned()),
+                    None => {
+                        ("NotSeenYet".to_owned(), "the operator has not processed the change yet".to_owned())
+                    }
                 }
             }
             Err(error) => ("NoAnswer".to_owned(), error.to_string()),
         };
         if begin.elapsed() >= timeout {
             return Err(Stop::advise(
-                format!("{} is not there yet: {message} ({reason})", mirror.name),
+                format!("timed out waiting for mirror {}: {message} ({reason})", mirror.name),
                 advice(&mirror, order),
             ));
         }
@@ -141,12 +147,14 @@ fn advice(mirror: &Mirror, order: MirrorOrder) -> String {
     let name = &mirror.name;
     match order {
         MirrorOrder::Cut => format!(
-            "The cut goes on without this command. `milena mirror back {name}` calls it off; if the source is lost for good, \
-             --without-source cuts all the same."
+            "The cutover continues even if this command exits. To cancel it, run `milena mirror failback {name}`. \
+             If the source is permanently lost, use --without-source."
         ),
-        MirrorOrder::CutWithoutSource => "The cut goes on without this command.".to_owned(),
+        MirrorOrder::CutWithoutSource => "The cutover continues even if this command exits.".to_owned(),
         MirrorOrder::Back => {
-            format!("The way back goes on without this command. `milena mirror cut {name}` calls it off.")
+            format!(
+                "The failback continues even if this command exits. To cancel it, run `milena mirror cutover {name}`."
+            )
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
-/// Lines of a terminal that `--watch` needs for other things than topics.
+/// Terminal lines that `--watch` needs in addition to the topic rows.
 const WATCH_HEAD_LINES: usize = 14;
 
 pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut Out) -> Done {
@@ -44,9 +44,12 @@ pub async fn run(name: Option<&str>, watch: bool, cluster: &Cluster, out: &mut O
 }
 
 fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
-    let wanted =
-        if mirror.wanted == mirror.serving { String::new() } else { format!(" (wanted: {})", mirror.wanted) };
-    let way_back = if mirror.keep_source_in_step { " (kept in step after the cut)" } else { "" };
+    let wanted = if mirror.wanted == mirror.serving {
+        String::new()
+    } else {
+        format!(" (desired: {})", mirror.wanted)
+    };
+    let way_back = if mirror.keep_source_in_step { " (kept in sync after cutover)" } else { "" };
     for (name, value) in [
         ("Name:", mirror.name.clone()),
         ("Source:", format!("{}{way_back}", mirror.source)),
@@ -57,7 +60,7 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
     ] {
         out.say(&format!("{name:<10}{}", escape::line(&value)))?;
     }
-    // No table: a terminal would cut the message short, which says what to do.
+    // Not a table, because a table would truncate the message, which says what to do.
     out.say("Conditions:")?;
     for one in &mirror.conditions {
         let reason = if one.reason == one.kind { String::new() } else { format!(" ({})", one.reason) };
@@ -78,19 +81,19 @@ fn show(mirror: &Mirror, watch: bool, out: &mut Out) -> Done {
         out.say("")?;
         out.tables(&[topics], rows.unwrap_or(usize::MAX))?;
         if let Some(more) = topics_not_listed(mirror) {
-            out.say(&format!("No further behind: {more}."))?;
+            out.say(&format!("Not shown: {more} with at most that lag."))?;
         }
     }
     show_missing(mirror, out)
 }
 
-/// `12 more topics`, where the status has not all.
+/// Returns a text such as `12 more topics` if the status does not list every topic.
 pub fn topics_not_listed(mirror: &Mirror) -> Option<String> {
     let more = usize::try_from(mirror.topic_count).ok()?.checked_sub(mirror.topics.len())?;
     (more > 0).then(|| count(more, "more topic"))
 }
 
-/// What a cut without the source may have left there.
+/// Prints the records that a cutover without the source may have left behind.
 pub fn show_missing(mirror: &Mirror, out: &mut Out) -> Done {
     if mirror.may_be_missing.is_empty() {
         return Ok(());
@@ -99,12 +102,12 @@ pub fn show_missing(mirror: &Mirror, out: &mut Out) -> Done {
     for missing in &mirror.may_be_missing {
         let offsets = match missing.from_offsets.as_str() {
             "" => String::new(),
-            offsets => format!("; from these offsets on, by partition: {offsets}"),
+            offsets => format!("; first missing offset by partition: {offsets}"),
         };
-        let since = missing.since.as_deref().unwrap_or("the mirror heard it last");
+        let since = missing.since.as_deref().unwrap_or("the mirror's last contact");
         let known = count(missing.records, "record");
         out.say(&escape::line(&format!(
-            "  {}: {known}, and all that it took after {since}{offsets}",
+            "  {}: {known}, plus any that the source accepted after {since}{offsets}",
             missing.topic
         )))?;
     }

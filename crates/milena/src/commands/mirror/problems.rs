@@ -1,4 +1,4 @@
-//! Mirrors that need a person's attention, for `milena health`.
+//! Finds mirrors that need attention, for `milena health`.
 
 use std::{fmt, time::Duration};
 
@@ -10,7 +10,8 @@ use crate::output::escape;
 
 /// Reasons of `Ready=False` that resolve on their own.
 const IN_PROGRESS: [&str; 4] = ["CatchingUp", "Cutting", "Returning", "WaitingForBrokers"];
-/// Brokers read mirrors from the API server, and the verdict on partitions must not wait while that is down.
+/// Time limit for listing mirrors. Brokers read them from the API server, and the health report must not hang
+/// while it is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The `Ready` condition of a mirror that is not ready.

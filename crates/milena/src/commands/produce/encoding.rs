@@ -1,4 +1,4 @@
-//! Which keys and values `milena produce` writes by a schema, and by which.
+//! Chooses the schemas for the keys and values of `milena produce`, and encodes them.
 
 use bytes::Bytes;
 use milena_admin::{
@@ -15,24 +15,24 @@ use crate::{
     output::escape,
 };
 
-const RAW_ADVICE: &str = "--raw writes keys and values as they are.";
+const RAW_ADVICE: &str = "Use --raw to write keys and values without a schema.";
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct SchemaArgs {
-    /// The schema of values; else the latest of the subject TOPIC-value, where there is one
+    /// Schema for values [default: the latest version of the subject TOPIC-value, if it exists]
     #[arg(long, visible_alias = "schema", value_name = "SUBJECT[:VERSION]|ID", value_parser = choice)]
     value_schema: Option<SchemaChoice>,
-    /// The schema of keys; else the latest of the subject TOPIC-key, where there is one
+    /// Schema for keys [default: the latest version of the subject TOPIC-key, if it exists]
     #[arg(long, value_name = "SUBJECT[:VERSION]|ID", value_parser = choice)]
     key_schema: Option<SchemaChoice>,
-    /// The message of a Protobuf schema that values are; else its first
+    /// Protobuf message type of values [default: the first message in the schema]
     #[arg(long, value_name = "NAME")]
     value_message: Option<String>,
-    /// The same of keys
+    /// Protobuf message type of keys [default: the first message in the schema]
     #[arg(long, value_name = "NAME")]
     key_message: Option<String>,
-    /// Write keys and values as they are, whatever schemas the topic has
+    /// Write keys and values unencoded, even if the topic has schemas
     #[arg(long, conflicts_with_all = ["value_schema", "key_schema", "value_message", "key_message"])]
     raw: bool,
 }
@@ -40,7 +40,7 @@ pub struct SchemaArgs {
 fn choice(text: &str) -> Result<SchemaChoice, String> {
     let (subject, version) = subject_and_version(text);
     match text.parse() {
-        _ if text.is_empty() => Err("a subject or an id is expected".to_owned()),
+        _ if text.is_empty() => Err("expected a subject or a schema id".to_owned()),
         Ok(id) => Ok(SchemaChoice::Id(id)),
         Err(_) => Ok(SchemaChoice::Version(subject.to_owned(), version)),
     }
@@ -51,7 +51,8 @@ pub struct Encoding<'a> {
     args: &'a SchemaArgs,
     cluster: &'a Cluster,
     topic: &'a str,
-    /// Whether the command line itself names a registry: then nothing is written without its answer.
+    /// Whether the command line names a registry. If so, an unreachable registry is an error instead of a
+    /// warning.
     needs_registry: bool,
     decoder: Decoder,
     encoders: Vec<(Part, SchemaChoice, Option<Encoder>)>,
@@ -62,7 +63,8 @@ fn part_of(record: &mut NewRecord, part: Part) -> &mut Option<Bytes> {
     if part == Part::Key { &mut record.key } else { &mut record.value }
 }
 
-/// Whether two texts say the same, whatever a program between `consume` and `produce` has done to their layout.
+/// Returns true if the texts are equal as bytes or as JSON. A tool between `consume` and `produce` may have
+/// reformatted them.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let json = |text| serde_json::from_slice::<Value>(text).ok();
     one == other || json(one).is_some_and(|one| Some(one) == json(other))
@@ -79,7 +81,7 @@ impl<'a> Encoding<'a> {
         Encoding { args, cluster, topic, needs_registry, decoder, encoders: Vec::new(), has_warned: false }
     }
 
-    /// The record as it is written.
+    /// Returns the record with its key and value encoded.
     pub async fn encode(&mut self, line: Line) -> Result<NewRecord, Stop> {
         let Line { mut record, key, value } = line;
         if self.args.raw {
@@ -93,7 +95,7 @@ impl<'a> Encoding<'a> {
             let mut old_payload = None;
             let schema = match given {
                 Given::Bytes => continue,
-                // Such bytes are encoded already, and are text only by chance.
+                // These bytes are already encoded, and only happen to be valid text.
                 Given::Text(None) if names_schema(&mut record, part) => continue,
                 Given::Text(schema) => schema,
                 Given::Both { text, schema } => {
@@ -111,16 +113,19 @@ impl<'a> Encoding<'a> {
                 if old_payload.is_none() {
                     continue;
                 }
-                let error = format!("the {} is edited, and the topic has no subject for it", part.name());
-                return Err(Stop::advise(error, format!("--{}-schema names one.", part.name())));
+                let error =
+                    format!("the {} was edited, but the topic has no subject to encode it with", part.name());
+                return Err(Stop::advise(error, format!("Select a schema with --{}-schema.", part.name())));
             };
-            // The first message of a file has the one index 0.
+            // The first message type of a Protobuf file is encoded as the single index 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));
             if encoder.is_protobuf() && message.is_none() && !was_first {
-                let error =
-                    format!("the {} may be another message than the first of its schema", part.name());
-                return Err(Stop::advise(error, format!("--{}-message NAME says which.", part.name())));
+                let error = format!("the {} may not be the first message type of its schema", part.name());
+                return Err(Stop::advise(
+                    error,
+                    format!("Select the type with --{}-message NAME.", part.name()),
+                ));
             }
             let encoded = encoder.encode(&typed, message);
             *part_of(&mut record, part) =
@@ -129,7 +134,7 @@ impl<'a> Encoding<'a> {
         Ok(record)
     }
 
-    /// Whether the JSON of a part says something else than the bytes that stand beside it.
+    /// Returns true if the JSON of a key or value differs from the base64 bytes in the same line.
     async fn is_edited(&mut self, record: &mut NewRecord, part: Part, text: Option<&[u8]>) -> bool {
         let read = alone(record, part);
         let decoded = self.decoder.decode(&read).await;
@@ -138,7 +143,7 @@ impl<'a> Encoding<'a> {
         }
         let name = part.name();
         self.warn(&format!(
-            "{name}Base64 is written as it is, whatever {name} says: its schema is not to be had here"
+            "the schema is not available, so {name}Base64 is written unchanged and edits to {name} are ignored"
         ));
         false
     }
@@ -147,11 +152,12 @@ impl<'a> Encoding<'a> {
         let is_meant = |known: &(Part, SchemaChoice, Option<Encoder>)| known.0 == part && known.1 == choice;
         if !self.encoders.iter().any(is_meant) {
             let encoder = match Encoder::find(self.cluster, self.topic, part, &choice).await {
-                // Those that use no schemas need not reach the registry's port, nor have settings that fit it.
+                // Users who do not use schemas need neither access to the registry's port nor a valid config
+                // for it.
                 Err(error @ (Error::Unreachable { .. } | Error::Lost { .. } | Error::Setting(_)))
                     if choice == SchemaChoice::OfTopic && !self.needs_registry =>
                 {
-                    self.warn(&format!("records are written as they are, by no schema: {error}"));
+                    self.warn(&format!("writing records without a schema: {error}"));
                     None
                 }
                 found => found?,
@@ -168,7 +174,7 @@ impl<'a> Encoding<'a> {
     }
 }
 
-/// One part of a record, as if it had been read.
+/// Returns a `Record` with only this part, as input for the decoder.
 fn alone(record: &mut NewRecord, part: Part) -> Record {
     let bytes = part_of(record, part).clone();
     let (key, value) = if part == Part::Key { (bytes, None) } else { (None, bytes) };

@@ -21,23 +21,24 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A subject and the file of a schema; or files and folders with KafkaSchema objects. - is standard input
+    /// A subject and a schema file, or files and directories with KafkaSchema resources. Use - for standard
+    /// input
     #[arg(required = true, value_name = "[SUBJECT] FILE")]
     words: Vec<String>,
     #[command(flatten)]
     options: SchemaOptions,
 }
 
-/// What would become of a schema.
+/// The result of checking one schema.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Verdict {
     subject: String,
-    /// The version that has it already.
+    /// The version under which the schema is already registered.
     registered_as: Option<i32>,
     is_new_subject: bool,
     is_taken: bool,
-    /// Why not.
+    /// Reasons why the registry would reject the schema.
     reasons: Vec<String>,
 }
 
@@ -51,7 +52,7 @@ pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> Done {
     };
     let (mut pending, mut verdicts) = (Vec::new(), Vec::new());
     while !candidates.is_empty() {
-        // What others refer to comes first.
+        // Check referenced schemas before the schemas that reference them.
         let waits = |it: &Candidate| {
             it.text
                 .references()
@@ -69,7 +70,8 @@ pub async fn run(args: Args, registry: &Registry, out: &mut Out) -> Done {
     if verdicts.iter().all(|verdict| verdict.is_taken) { Ok(()) } else { Err(Stop::Unwell) }
 }
 
-/// A subject may have the name of a file, as that of a `.proto` which others import, but not that of a manifest.
+/// Returns true if `word` is a subject rather than a path. A subject can be named like a file, such as an
+/// imported `.proto`, but not like a manifest.
 fn is_subject(word: &str) -> bool {
     word != "-" && !is_manifest(Path::new(word)) && !Path::new(word).is_dir()
 }
@@ -80,7 +82,7 @@ fn is_manifest(file: &Path) -> bool {
 }
 
 fn read_places(places: &[String]) -> Result<Vec<Candidate>, Stop> {
-    const ADVICE: &str = "A schema alone needs its subject: milena schemas check SUBJECT FILE";
+    const ADVICE: &str = "To check a plain schema file, pass its subject: milena schemas check SUBJECT FILE";
     let mut candidates = Vec::new();
     for place in places.iter().map(PathBuf::from) {
         let mut files: Vec<PathBuf> = match fs::read_dir(&place) {
@@ -104,7 +106,8 @@ fn read_places(places: &[String]) -> Result<Vec<Candidate>, Stop> {
     Ok(candidates)
 }
 
-/// `pending`: the versions that schemas before this one would become, to which it is added.
+/// Checks one schema. `pending` holds the versions that earlier candidates would create, and an accepted
+/// candidate is appended to it.
 async fn judge(
     registry: &Registry,
     mut it: Candidate,
@@ -164,7 +167,7 @@ async fn find_reasons(
     let level_now = Level::from_name(&registry.policy(Policy::Compatibility, Some(&it.subject)).await?.value);
     if !waits_for_others && it.level.is_none_or(|level| Some(level) == level_now) {
         match registry.incompatibilities(&it.subject, &it.text, it.normalize).await {
-            // Karapace compares with single versions alone.
+            // Karapace can only check against a single version.
             Err(Error::Registry { status: 404 | 405, .. }) => {}
             reasons => return reasons.map(|reasons| verdict.reasons = reasons),
         }
@@ -173,7 +176,8 @@ async fn find_reasons(
     Ok(())
 }
 
-/// For what the registry cannot judge without a change: another level, or references that it does not have yet.
+/// Checks compatibility locally. The registry cannot check against a different compatibility level, or with
+/// references that are not registered yet.
 async fn judge_here(
     registry: &Registry,
     it: &Candidate,
@@ -198,8 +202,8 @@ async fn judge_here(
 impl Verdict {
     fn in_words(&self) -> String {
         let words = match self.registered_as {
-            _ if !self.is_taken => format!("would be refused:{}", listed(&self.reasons)),
-            Some(version) => format!("unchanged: it is version {version}"),
+            _ if !self.is_taken => format!("would be rejected:{}", listed(&self.reasons)),
+            Some(version) => format!("unchanged: already registered as version {version}"),
             None if self.is_new_subject => "is new".to_owned(),
             None => "is compatible".to_owned(),
         };
@@ -228,19 +232,16 @@ pub async fn register(
                 return Err(about(error));
             }
             return Err(Stop::advise(
+                format!("the schema is incompatible with subject {subject}:{}", listed(&reasons)),
                 format!(
-                    "subject {subject} does not take this schema, which would break readers:{}",
-                    listed(&reasons)
-                ),
-                format!(
-                    "`milena schemas compatibility {}` shows and sets which changes it takes.",
+                    "Use `milena schemas compatibility {}` to show or change the compatibility level.",
                     shell_word(subject)
                 ),
             ));
         }
         Err(error) => return Err(about(error)),
     };
-    // Another server of the same registry may not know it yet.
+    // Another instance of the registry may not have seen the new version yet.
     let version = registry.look_up(subject, text, normalize).await.ok().flatten().map(|it| it.version);
     if !out.writes_tables() {
         return Ok(out.value(&json!({ "subject": subject, "version": version, "id": id }))?);

@@ -15,7 +15,7 @@ use crate::{
     output::{Cell, Out, Style, Table, escape, terminal_size},
 };
 
-/// Between both sides: a mark, and a space on each side of it.
+/// Width of the column between the two sides: a marker with a space on either side.
 const GUTTER_WIDTH: usize = 3;
 
 pub async fn describe(registry: &Registry, cluster: Option<&Cluster>, subject: &str, out: &mut Out) -> Done {
@@ -34,7 +34,7 @@ pub async fn describe(registry: &Registry, cluster: Option<&Cluster>, subject: &
         }))?);
     }
     let told = |policy: Option<PolicyValue>| match policy {
-        Some(PolicyValue { value, is_inherited: true }) => format!("{value}, as the registry has it"),
+        Some(PolicyValue { value, is_inherited: true }) => format!("{value} (registry default)"),
         policy => policy.map_or_else(|| "-".to_owned(), |policy| policy.value),
     };
     out.say(&format!(
@@ -72,7 +72,7 @@ fn version_row(it: &SubjectVersion, uses: &SubjectUses) -> [Cell; 6] {
     ]
 }
 
-/// A version or a file: what it is called, and its lines.
+/// Returns the label and the text of one side of a diff, which is a version or a file.
 async fn read_side(registry: &Registry, subject: &str, typed: &str) -> Result<(String, String), Stop> {
     if let Ok(version) = super::version(typed) {
         let found = registry.version(subject, Some(version)).await?;
@@ -82,7 +82,7 @@ async fn read_side(registry: &Registry, subject: &str, typed: &str) -> Result<(S
     let references = registry.version(subject, None).await?.text.references;
     let schema_type = guess_format(Path::new(typed), &schema).name().to_owned();
     let mut text = SchemaText { schema_type, schema, references };
-    // As the registry would store it, or its layout would count as changes.
+    // Format the file as the registry would store it, so that layout differences do not show as changes.
     if let Ok(parsed) = registry.parse(subject, &text, &[]).await {
         parsed.text().clone_into(&mut text.schema);
     }
@@ -99,8 +99,8 @@ pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mu
             [.., old, new] => (old.to_string(), new.to_string()),
             _ => {
                 return Err(Stop::advise(
-                    format!("subject {subject} has one version"),
-                    "Name a file to compare it with.",
+                    format!("subject {subject} has only one version"),
+                    "Pass a file to compare it with.",
                 ));
             }
         },
@@ -112,7 +112,7 @@ pub async fn diff(registry: &Registry, subject: &str, sides: &[String], out: &mu
         return Ok(out.value(&pairs)?);
     }
     let width_of = |text: &str| escape::line(text).width();
-    // A line that is longer than its half of the terminal pushes its neighbour aside, and loses nothing.
+    // A line that is longer than half the terminal shifts the right side instead of being truncated.
     let half = terminal_size().map_or(usize::MAX, |(columns, _)| columns.saturating_sub(GUTTER_WIDTH) / 2);
     let width = old.lines().chain([old_name.as_str()]).map(width_of).max().unwrap_or(0).min(half);
     let colors = out.has_colors();

@@ -1,4 +1,4 @@
-//! Schemas in files: alone, or in KafkaSchema objects.
+//! Reads schemas from plain files and from KafkaSchema manifests.
 
 use std::{
     fs,
@@ -20,26 +20,27 @@ use crate::Stop;
 const SPEC_FIELDS: [&str; 9] =
     ["cluster", "topic", "part", "subject", "type", "schema", "references", "compatibility", "normalize"];
 
-/// What a file of a schema does not say.
+/// Options for the properties of a schema that its file does not contain.
 #[derive(Debug, clap::Args)]
 pub struct SchemaOptions {
-    /// avro, json or protobuf; else the file tells
+    /// Schema type: avro, json or protobuf [default: detected from the file]
     #[arg(long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
-    /// A schema that this one uses: what it calls it, and where that is; else the subject's latest version
+    /// Schema reference: the name that this schema uses, and the subject and version (latest if omitted) it
+    /// refers to
     #[arg(long, value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
     reference: Vec<SchemaReference>,
-    /// Take the schema in its normal form, as serialisers with normalize.schemas=true do
+    /// Normalize the schema, as serializers do with normalize.schemas=true
     #[arg(long)]
     pub normalize: bool,
 }
 
-/// A schema that is meant for a subject.
+/// A schema to check against a subject.
 #[derive(Debug, PartialEq)]
 pub struct Candidate {
     pub subject: String,
     pub text: SchemaText,
-    /// What the subject gets with it.
+    /// The compatibility level that the manifest sets on the subject.
     pub level: Option<Level>,
     pub normalize: bool,
 }
@@ -50,16 +51,16 @@ fn format(text: &str) -> Result<Format, String> {
         "jsonschema" | "json-schema" | "json_schema" => "json",
         _ => text,
     };
-    Format::from_name(name).ok_or_else(|| "avro, json or protobuf is expected".to_owned())
+    Format::from_name(name).ok_or_else(|| "expected avro, json or protobuf".to_owned())
 }
 
 fn reference(text: &str) -> Result<SchemaReference, String> {
-    let (name, place) = text.split_once('=').ok_or("NAME=SUBJECT or NAME=SUBJECT:VERSION is expected")?;
+    let (name, place) = text.split_once('=').ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
     let (subject, version) = subject_and_version(place);
     Ok(SchemaReference { name: name.to_owned(), subject: subject.to_owned(), version: version.unwrap_or(-1) })
 }
 
-/// `SUBJECT` or `SUBJECT:VERSION`.
+/// Splits `SUBJECT` or `SUBJECT:VERSION`.
 pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
     let split = text
         .rsplit_once(':')
@@ -67,7 +68,7 @@ pub fn subject_and_version(text: &str) -> (&str, Option<i32>) {
     split.unwrap_or((text, None))
 }
 
-/// The text of a file; `-` is standard input.
+/// Reads a text file, or standard input for `-`.
 pub fn read_text(file: &Path) -> Result<String, Stop> {
     let mut bytes = Vec::new();
     let read = match file == Path::new("-") {
@@ -78,7 +79,7 @@ pub fn read_text(file: &Path) -> Result<String, Stop> {
     Ok(Properties::decode(&bytes))
 }
 
-/// The language of a schema, by the ending of its file, else by what only one language has.
+/// Detects the schema format from the file extension, or else from keywords that only one format uses.
 pub fn guess_format(file: &Path, text: &str) -> Format {
     match file.extension().and_then(|ending| ending.to_str()) {
         Some("avsc" | "avro") => return Format::Avro,
@@ -94,16 +95,17 @@ pub fn guess_format(file: &Path, text: &str) -> Format {
 }
 
 impl SchemaOptions {
-    /// The schema in a file, with the versions that its references have now.
+    /// Reads the schema in `file`, and resolves its references to their current version numbers.
     pub async fn read_schema(&self, registry: &Registry, file: &Path) -> Result<SchemaText, Stop> {
         let schema = read_text(file)?;
         if schema.trim().is_empty() {
-            return Err(Stop::because(format!("{} has no schema: it is empty", file.display())));
+            return Err(Stop::because(format!("{} is empty; expected a schema", file.display())));
         }
         if read_objects(&schema).is_ok_and(|objects| !objects.is_empty()) {
-            let advice = "`milena schemas check FILE` checks it, and `kubectl apply -f FILE` registers it.";
+            let advice =
+                "Check it with `milena schemas check FILE`, and register it with `kubectl apply -f FILE`.";
             return Err(Stop::advise(
-                format!("{} has a KafkaSchema, not a schema alone", file.display()),
+                format!("{} contains a KafkaSchema resource, not a plain schema", file.display()),
                 advice,
             ));
         }
@@ -116,7 +118,7 @@ impl SchemaOptions {
     }
 }
 
-/// The KafkaSchemas among the objects of a text in YAML or JSON.
+/// Returns the KafkaSchema resources in a YAML or JSON text.
 pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
     milena_yaml::check(text).map_err(|error| error.to_string())?;
     let mut candidates = Vec::new();
@@ -138,11 +140,13 @@ pub fn read_objects(text: &str) -> Result<Vec<Candidate>, String> {
 fn read_spec(name: &str, spec: &Value) -> Result<Candidate, String> {
     let mut fields = spec.as_object().into_iter().flat_map(|fields| fields.keys());
     if let Some(unknown) = fields.find(|field| !SPEC_FIELDS.contains(&field.as_str())) {
-        return Err(format!("spec.{unknown} is no field; there are {}", SPEC_FIELDS.join(", ")));
+        return Err(format!("unknown field spec.{unknown}; valid fields are {}", SPEC_FIELDS.join(", ")));
     }
     let text = |field: &str| spec.get(field).and_then(Value::as_str);
     let one_of = |field: &str, known: &[&str]| match text(field) {
-        Some(given) if !known.contains(&given) => Err(format!("spec.{field} is one of {}", known.join(", "))),
+        Some(given) if !known.contains(&given) => {
+            Err(format!("spec.{field} must be one of {}", known.join(", ")))
+        }
         given => Ok(given),
     };
     let subject = match (text("subject"), text("topic"), one_of("part", &["key", "value"])?) {
@@ -156,7 +160,7 @@ fn read_spec(name: &str, spec: &Value) -> Result<Candidate, String> {
             .unwrap_or(Format::Avro.name())
             .to_owned(),
         schema: text("schema")
-            .ok_or("spec.schema is the schema as text: lines under `schema: |`")?
+            .ok_or("spec.schema must be a string; put the schema under `schema: |`")?
             .to_owned(),
         references: serde_json::from_value(references)
             .map_err(|error| format!("spec.references: {error}"))?,
@@ -174,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_tells_its_language() {
+    fn format_is_detected_from_extension_or_content() {
         for (file, text, expected) in [
             ("a.avsc", "{", Format::Avro),
             ("-", "syntax = \"proto3\";", Format::Protobuf),
@@ -190,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_found_among_others_and_their_mistakes_are_named() {
+    fn manifests_are_filtered_by_kind_and_validated() {
         let read = |spec: &str| {
             read_objects(&format!(
                 "kind: KafkaTopic\n---\n---\nkind: KafkaSchema\nmetadata: {{name: a}}\nspec: {spec}"
@@ -204,8 +208,8 @@ mod tests {
             assert_eq!(read(spec).unwrap()[0].subject, subject);
         }
         for (spec, says) in [
-            ("{schema: s, compatibilty: FULL}", "KafkaSchema a: spec.compatibilty is no field"),
-            ("{schema: s, type: avro}", "spec.type is one of"),
+            ("{schema: s, compatibilty: FULL}", "KafkaSchema a: unknown field spec.compatibilty"),
+            ("{schema: s, type: avro}", "spec.type must be one of"),
             ("{schema: {type: string}}", "schema: |"),
             ("{schema", "line"),
         ] {

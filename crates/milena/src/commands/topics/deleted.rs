@@ -8,11 +8,11 @@ use crate::{
     output::{Out, Table, bytes},
 };
 
-/// Lists them, those first that were deleted last.
+/// Lists the soft-deleted topics, most recently deleted first.
 pub async fn list(cluster: &Cluster, out: &mut Out) -> Done {
     let topics = cluster.deleted_topics().await?;
     if topics.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
-        eprintln!("No deleted topic can be brought back.");
+        eprintln!("There are no soft-deleted topics to restore.");
         return Ok(());
     }
     let table = |topics: &[DeletedTopic], _| {
@@ -32,7 +32,7 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> Done {
     Ok(out.show(&topics, |topic| topic.name.clone(), table)?)
 }
 
-/// Brings back the one of that name or id.
+/// Restores the topic whose name or id is `wanted`.
 pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out: &mut Out) -> Done {
     let topics = cluster.deleted_topics().await?;
     let topic = find(&topics, wanted)?;
@@ -40,7 +40,7 @@ pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out:
     match cluster.restore_topic(topic, &name).await {
         Err(Error::Setting(error)) => {
             let advice =
-                format!("`milena topics restore {wanted} --as OTHER` brings it back under another name.");
+                format!("To restore it under another name, run `milena topics restore {wanted} --as OTHER`.");
             return Err(Stop::advise(error, &advice));
         }
         restored => restored?,
@@ -54,15 +54,15 @@ fn find<'a>(topics: &'a [DeletedTopic], wanted: &str) -> Result<&'a DeletedTopic
     match found.as_slice() {
         [topic] => Ok(topic),
         [] => Err(Stop::advise(
-            format!("no deleted topic {wanted} can be brought back"),
-            "`milena topics deleted` lists those that can. What Kafka clients delete is gone at once.",
+            format!("there is no deleted topic {wanted} to restore"),
+            "Run `milena topics deleted` to list the restorable topics. Topics that Kafka clients delete are removed immediately.",
         )),
         several => {
             let ids: Vec<String> =
                 several.iter().map(|topic| format!("{} (deleted {})", topic.id, topic.deleted)).collect();
             Err(Stop::advise(
-                format!("{} deleted topics were called {wanted}: {}", several.len(), ids.join(", ")),
-                "Say which by its id in the place of the name.",
+                format!("{} deleted topics were named {wanted}: {}", several.len(), ids.join(", ")),
+                "Pass the id instead of the name.",
             ))
         }
     }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_several_is_named_by_its_id() {
+    fn ambiguous_name_requires_id() {
         let topic = |name: &str, id: &str| DeletedTopic {
             name: name.to_owned(),
             id: id.to_owned(),

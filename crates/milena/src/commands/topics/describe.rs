@@ -12,7 +12,7 @@ use crate::{
     output::{Cell, Out, Style, Table, bytes},
 };
 
-/// A topic with all that is known of it.
+/// A topic with its offsets, sizes and config overrides.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Described {
@@ -20,7 +20,7 @@ struct Described {
     id: Option<String>,
     internal: bool,
     partitions: Vec<DescribedPartition>,
-    /// Those that are not as the cluster has them by default.
+    /// Configs that are set on the topic itself.
     settings: Vec<Setting>,
 }
 
@@ -31,7 +31,7 @@ struct DescribedPartition {
     partition: Partition,
     first_offset: Option<i64>,
     end_offset: Option<i64>,
-    /// Bytes on its leader.
+    /// Size on the leader, in bytes.
     size: Option<i64>,
 }
 
@@ -47,7 +47,7 @@ pub async fn run(names: &[String], cluster: &Cluster, out: &mut Out) -> Done {
         }
     }
     let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
-    // A user that may not see settings still sees partitions.
+    // A user who may not describe configs still sees the partitions.
     let mut settings = cluster.settings(&resources, None).await.unwrap_or_default();
     let describe = |topic: Topic| {
         let mut changed = settings.remove(&Resource::Topic(topic.name.clone())).unwrap_or_default();
@@ -87,7 +87,7 @@ fn show(topic: &Described, out: &mut Out) -> Done {
     if let Some(id) = &topic.id {
         out.say(&format!("Id:        {id}"))?;
     }
-    let mut title = "Settings:";
+    let mut title = "Configs:";
     for setting in &topic.settings {
         let value = with_meaning(setting, setting.value.as_deref().unwrap_or("(secret)"));
         out.say(&format!("{title:<10} {}={value}", setting.name))?;

@@ -136,6 +136,26 @@ def test_an_old_backup_is_fenced_until_it_is_told_to_take_over(start, original, 
     upload(restored, COPIED, 35)
 
 
+def test_a_takeover_does_not_mix_the_records_of_two_copies(start, original, tmp_path):
+    """The crash of the original and the start of the backup each raise the leader epoch to 1."""
+    assert original.stop() == 0
+    copy_directory(original.data_dir, tmp_path / "backup")
+    original.start()
+    original.restart(kill=True)
+    upload(original, ORIGINAL, 20)
+    original.kill()
+    shutil.rmtree(original.data_dir)
+    (tmp_path / "backup").rename(original.data_dir)
+
+    restored = start("original")
+    for records in (COPIED[:10], COPIED[10:]):
+        restored.admin.produce("orders", records)
+    assert_fenced(restored, "cluster.json")
+    (tmp_path / "bucket/cluster.json").unlink()
+    wait_in_bucket(restored, "orders", 25)
+    assert_serves(restored, SHARED + COPIED)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("original_runs", [True, False])
 def test_a_copy_of_a_running_broker_on_another_machine_waits_for_the_original(

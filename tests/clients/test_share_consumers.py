@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import shares, tools, wait, wire
+from harness.backups import metric
 from harness.broker import BINARY, Broker
 from harness.kafka import Kafka
 from harness.share_groups import ShareGroup
@@ -474,6 +475,37 @@ def test_leader_coordinator_and_dead_letters_on_three_brokers(start_broker, name
     assert [offsets for *offsets, _ in member.fetch()] == [[1, 1], [3, 3]]
     assert member.acknowledge((1, 1, ACCEPT), (3, 3, ACCEPT)) == 0
     assert queue.start_offset() == 4
+
+
+def test_records_stay_in_flight_while_their_dead_letter_topic_is_unavailable(start_broker, name):
+    http = wait.free_ports()
+    arguments = ["--brokers", "3", "--http-listen", f"127.0.0.1:{http}"]
+    three = start_broker(config=shares.SETTINGS, arguments=arguments)
+    queue = Queue(three.bootstrap, name, brokers=[[0]], errors_deadletterqueue_topic_name=f"dlq.{name}").begin()
+    queue.create(f"dlq.{name}", brokers=[[2]], errors_deadletterqueue_group_enable="true")
+    queue.produce(2)
+    member = Member(queue)
+    assert member.fetch() == [(0, 1, 1)]
+
+    def reject_while_unavailable(offset):
+        order(three, "stop", 2)
+        wait.until(lambda: member.acknowledge((offset, offset, REJECT)) == 0, "the share coordinator")
+        wait.until(lambda: three.output().count("cannot write dead letters") > offset, "a warning")
+        assert metric(http, "milena_share_waiting_dead_letters") == 1
+
+    reject_while_unavailable(0)
+    order(three, "start", 2)
+    assert [headers["offset"] for _, headers in queue.dead_letters(1)] == ["0"]
+    wait.until(lambda: queue.start_offset() == 1, "the record to be archived")
+    assert metric(http, "milena_share_lost_dead_letters_total") == 0
+
+    # Only a change of the group's config gives a dead letter up.
+    reject_while_unavailable(1)
+    config = {"Name": "errors.deadletterqueue.topic.name", "Value": ""}
+    group = {"ResourceType": shares.GROUP, "ResourceName": name, "Configs": [config]}
+    shares.call(three.bootstrap, "IncrementalAlterConfigs", 1, Resources=[group])
+    wait.until(lambda: metric(http, "milena_share_waiting_dead_letters") == 0, "the record to be archived")
+    assert metric(http, "milena_share_lost_dead_letters_total") == 1
 
 
 LIBRARIES = ["librdkafka", pytest.param("Java", marks=long), pytest.param("franz-go", marks=long)]

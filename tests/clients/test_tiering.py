@@ -1,5 +1,6 @@
 """Tiered storage with a folder as the bucket: old records leave the disks, and are still there for every client."""
 
+import contextlib
 import glob
 import json
 import os
@@ -448,29 +449,56 @@ def test_lookups_return_no_deleted_offsets_after_a_kill(cluster):
     assert [two.offset(0), two.offset(EARLIEST)] == [7, 7]
 
 
+@pytest.fixture
+def released_cluster(admin_of, tmp_path):
+    """Unpacks a data directory and its bucket that an earlier release wrote. The brokers are not started yet."""
+    with contextlib.ExitStack() as cleanup:
+
+        def unpack(archive, brokers=1):
+            with tarfile.open(released.ARCHIVES / "buckets" / f"{archive}.tar.xz") as packed:
+                packed.extractall(tmp_path, filter="data")
+            data, url = tmp_path / "data", f"file://{tmp_path / 'bucket'}"
+            for noted in data.rglob("log-generation"):
+                noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
+            for claim in data.rglob("object-storage"):
+                claim.write_text(json.dumps([url, json.loads(claim.read_text())[1]]))
+            arguments = ["--brokers", str(brokers), "--object-storage", url]
+            process = Broker(config=QUICK, arguments=arguments, data_dir=data)
+            cluster = Cluster(process, admin_of(process), tmp_path / "bucket", None, "orders")
+            cleanup.callback(process.close)
+            cleanup.callback(cluster.admin.client.close, process.bootstrap)
+            return cluster
+
+        yield unpack
+
+
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_partitions_that_the_previous_release_tiered_are_recognized(admin_of, tmp_path, mistake):
-    """The archive has a data directory and its bucket. Offsets 0 to 4 of `orders` are only in the bucket, and tiering was then
-    switched off. `plain` was never tiered, and retention has deleted its 5 records."""
-    with tarfile.open(released.ARCHIVES / "buckets" / "without-remote-state.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
-    data, url = tmp_path / "data", f"file://{tmp_path / 'bucket'}"
-    for noted in data.rglob("log-generation"):
-        noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
-    (data / "object-storage").write_text(json.dumps([url, json.loads((data / "object-storage").read_text())[1]]))
-    arguments = ["--object-storage", url]
+def test_partitions_that_the_previous_release_tiered_are_recognized(released_cluster, mistake):
+    """Offsets 0 to 4 of `orders` are only in the bucket, and tiering was then switched off. `plain` was never
+    tiered, and retention has deleted its 5 records."""
+    one = released_cluster("without-remote-state")
     # The first start of this release already has the mistake.
-    brokers = Broker(config=QUICK, arguments=arguments, data_dir=data)
-    one = Cluster(brokers, admin_of(brokers), tmp_path / "bucket", None, "orders")
-    try:
-        undo = one.restart_with(mistake)
-        check_consumers_wait(one, MISTAKES[mistake])
-        undo()
-        wait.until(lambda: not one.unavailable(), "both partitions to recover")
-        assert one.values() == [b"%d" % number for number in range(5)]
-    finally:
-        one.admin.client.close(brokers.bootstrap)
-        brokers.close()
+    undo = one.restart_with(mistake)
+    check_consumers_wait(one, MISTAKES[mistake])
+    undo()
+    wait.until(lambda: not one.unavailable(), "both partitions to recover")
+    assert one.values() == [b"%d" % number for number in range(5)]
+
+
+def test_a_broker_without_tiered_replicas_does_not_claim_a_wrong_prefix_after_an_upgrade(released_cluster):
+    """Offsets 0 to 4 of `orders` are only in the bucket, and its only replica is on broker 1."""
+    two = released_cluster("broker-without-replicas", brokers=2)
+    undo = two.restart_with("wrong prefix")
+
+    def refusals():
+        report = milena("-b", two.brokers.bootstrap, "health", check=False).stdout
+        return re.findall(r"broker (\d): ObjectStorage \(PrefixRefused\)", report)
+
+    wait.until(lambda: len(set(refusals())) == 2 or files(two.bucket.parent, "bucket-typo/*"), "both brokers to decide")
+    assert not files(two.bucket.parent, "bucket-typo/*")
+    undo()
+    wait.until(lambda: not two.unavailable(), "the partition to recover")
+    assert two.values() == [b"%d" % number for number in range(5)]
 
 
 @pytest.mark.long

@@ -140,6 +140,37 @@ impl Scene {
         assert_ne!(owner()["series"], series, "the annotation must not work a second time");
     }
 
+    /// A backup that is seconds old has the current token. Its broker starts as after a crash, or with an empty volume.
+    pub async fn a_recent_backup_waits_for_the_original(&self) {
+        let file = self.data_dir.path().join("bucket/owner.json");
+        let url = format!("file://{}", file.parent().unwrap().display());
+        let read = || serde_json::from_slice::<Value>(&std::fs::read(&file).unwrap()).unwrap();
+        self.replace_cluster(json!({})).await;
+        let mut broker = self.start_pod(&[("MILENA_OBJECT_STORAGE", &url)]);
+        self.says_of_its_bucket("Ready").await;
+
+        let mut backed_up = Value::Null;
+        broker.kill_change_restart(|_| backed_up = read());
+        // The original has lost its API server, so it sends heartbeats and keeps its token.
+        let mut heartbeats = 0;
+        wait_for("the backup yields", async || {
+            let (mut record, next) = (read(), file.with_extension("next"));
+            assert_eq!(record["token"], backed_up["token"], "the backup took the prefix");
+            heartbeats += 1;
+            record["heartbeats"] = json!(heartbeats);
+            std::fs::write(&next, record.to_string()).unwrap();
+            std::fs::rename(&next, &file).unwrap();
+            let lease = self.api::<Lease>().get("demo-1").await.unwrap();
+            let said = lease.annotations().get(names::OBJECT_STORAGE).cloned().unwrap_or_default();
+            if said.starts_with("PrefixRefused: a broker that cannot reach") { Ok(()) } else { Err(said) }
+        })
+        .await;
+
+        // The original has stopped.
+        self.says_of_its_bucket("Ready").await;
+        assert_ne!(read()["token"], backed_up["token"]);
+    }
+
     pub async fn a_copy_that_was_orphaned_gives_its_topics_to_its_successor(&self) {
         let first = self.replace_cluster(copy_spec()).await;
         let broker = self.start_broker().await;

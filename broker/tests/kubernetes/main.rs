@@ -108,6 +108,12 @@ async fn a_cluster_restored_from_etcd_is_fenced_from_the_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recent_backup_does_not_fence_a_running_original() {
+    let Some(assets) = control_plane::assets() else { return };
+    Scene::new(&assets).await.a_recent_backup_waits_for_the_original().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_begins_from_a_bucket_and_ends_with_its_cluster() {
     let Some(assets) = control_plane::assets() else { return };
     Scene::new(&assets).await.a_copy_deletes_what_it_wrote_at_its_end_alone().await;

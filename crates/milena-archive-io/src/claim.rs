@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use backon::BackoffBuilder as _;
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use milena_archive::{
     bucket::{Bucket, BucketError, Location},
     catalog::{Beginning, Catalog, Claim, Filter, find_moment},
@@ -26,7 +26,11 @@ use tokio::{
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{Claimed, RETRY_DELAYS, Storage, has_turn, tiering::check_prefix, tokens::RENEW_INTERVAL};
+use super::{
+    Claimed, RETRY_DELAYS, Storage, has_turn,
+    tiering::check_prefix,
+    tokens::{self, COPY_DELAY, RENEW_INTERVAL},
+};
 
 /// In the first log directory: the URL and the claim.
 const FILE: &str = "object-storage";
@@ -34,8 +38,12 @@ const FILE: &str = "object-storage";
 const MAX_FILE: u64 = 256 << 20;
 /// The claim is read again so often, which also shows whether the bucket answers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of attempts per call to write the claim. Brokers of one cluster race each other for it.
-const MAX_ATTEMPTS: u32 = 8;
+/// Delays between attempts to write the claim. Brokers of one cluster race each other for it.
+const RACE_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(25))
+    .with_max_delay(Duration::from_millis(200))
+    .with_jitter()
+    .with_max_times(7);
 /// Pause after a change in the control plane. A broker writes a token to its Lease shortly before it writes it to the bucket.
 const CHANGE_DELAY: Duration = Duration::from_millis(500);
 
@@ -55,9 +63,17 @@ fn file(node: &Node) -> Option<PathBuf> {
 
 /// The claim to that prefix as this broker read it last.
 pub(super) fn remembered(node: &Node, url: &Location) -> Option<Claim> {
-    let bytes = private_file::read(&file(node)?, MAX_FILE).ok()??;
-    let (of, claim): (String, Claim) = serde_json::from_slice(&bytes).ok()?;
+    let (of, claim) = read_file(node)?;
     (of == url.to_string()).then_some(claim)
+}
+
+/// Returns the URL that this broker used last, if it differs from `url`.
+pub(super) fn previous_url(node: &Node, url: &Location) -> Option<Location> {
+    read_file(node).filter(|(previous, _)| *previous != url.to_string())?.0.parse().ok()
+}
+
+fn read_file(node: &Node) -> Option<(String, Claim)> {
+    serde_json::from_slice(&private_file::read(&file(node)?, MAX_FILE).ok()??).ok()
 }
 
 fn remember(node: &Node, url: &Location, claim: &Claim) {
@@ -95,7 +111,7 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
         beginning: None,
     };
     let known = storage.claimed.borrow().as_ref().map(|claimed| claimed.claim.clone());
-    let mut attempts = 0;
+    let mut delays = RACE_DELAYS.build();
     let claim = loop {
         let (claim, version) = match Claim::read(bucket).await? {
             Some((claim, version)) => {
@@ -133,15 +149,10 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
         if version.is_none() {
             check_prefix(bucket, node).await?;
         }
-        attempts += 1;
         match claim.write(bucket, version.as_ref()).await {
-            Err(BucketError::LostRace) if attempts < MAX_ATTEMPTS => {
-                sleep(Duration::from_millis(50) * attempts).await
-            }
             Err(BucketError::LostRace) => {
-                return Err(BucketError::Unavailable(format!(
-                    "{url}/cluster.json changed during each of {MAX_ATTEMPTS} attempts to write it"
-                )));
+                let contended = || format!("{url}/cluster.json changed during every attempt to write it");
+                sleep(delays.next().ok_or_else(|| BucketError::Unavailable(contended()))?).await;
             }
             written => break written.map(|()| claim)?,
         }
@@ -221,6 +232,16 @@ fn was_placed_on(topic: &Topic, me: Member) -> bool {
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = settle(storage, node).await?;
+        // After a crash or on an empty volume, nothing distinguishes this cluster from a backup with the current token.
+        if let Some(claimant) = &storage.claimant
+            && !storage.has_yielded.load(Ordering::Relaxed)
+            && !claim.is_restoring()
+            && !tokens::was_stopped_owner(&node.dirs)
+        {
+            let wait = claimant.yield_to_original(tokens::has_tokens(&node.dirs), COPY_DELAY);
+            storage.ownership.check_no_heartbeat(wait).await?;
+        }
+        storage.has_yielded.store(true, Ordering::Relaxed);
         claim.check_conditions(&storage.ungated).await?;
         storage.ownership.acquire(claim.incarnation).await
     };

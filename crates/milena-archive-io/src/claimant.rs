@@ -1,7 +1,7 @@
 //! A cluster in Kubernetes as it claims a prefix. A restored backup of it has its id, and in another Kubernetes cluster its
 //! namespace and name, too. Its leader epochs are far ahead, so that one write of a manifest would fence the original for good.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use milena_archive::{
     bucket::{BucketError, Location, Standing, Token},
@@ -11,6 +11,7 @@ use milena_control::{ControlPlane, Lineage};
 use milena_crds::names::TAKES_OVER;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
+use tracing::info;
 
 /// Time to wait for an unknown token to appear in a Lease, because this broker's watch may lag behind that of the token's writer.
 const WATCH_LAG: Duration = Duration::from_secs(3);
@@ -97,6 +98,18 @@ impl Claimant {
              copyOf and its own prefix instead. If the original will not run again, take its prefix over: {}",
             self.takeover_command(&series)
         ))
+    }
+
+    /// Gives an original, of which this cluster may be a recent backup, up to `limit` to replace the token. A new token in a
+    /// Lease ends the wait, because another broker of this cluster then uses the prefix.
+    pub(super) async fn yield_to_original(&self, has_saved_tokens: bool, limit: Duration) {
+        let shared =
+            |lineage: &Lineage| lineage.owner_tokens.values().flatten().copied().collect::<BTreeSet<_>>();
+        let before = shared(&self.lineage.borrow());
+        if has_saved_tokens || !before.is_empty() {
+            info!(max_wait = ?limit, "delaying writes to the bucket in case another copy of this cluster still uses it");
+            self.wait_for(limit, |lineage| !shared(lineage).is_subset(&before)).await;
+        }
     }
 
     async fn wait_for(&self, limit: Duration, holds: impl FnMut(&Lineage) -> bool) -> bool {

@@ -77,6 +77,8 @@ pub struct Storage {
     ownership: Arc<Ownership>,
     /// Whether the bucket has been reached, and found to be this cluster's.
     was_open: AtomicBool,
+    /// Whether this process has waited for a possible original to replace the token.
+    has_yielded: AtomicBool,
     args: ObjectStorageArgs,
     /// None without Kubernetes.
     claimant: Option<Arc<Claimant>>,
@@ -265,6 +267,7 @@ pub async fn open_with_sibling(
             attempt: Mutex::default(),
             unreferenced_topics: Mutex::default(),
             has_deleted_topics: AtomicBool::new(false),
+            has_yielded: AtomicBool::new(false),
             bucket,
             ungated,
             gate,

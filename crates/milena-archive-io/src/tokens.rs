@@ -2,20 +2,18 @@
 //! in the brokers' Leases, so that a broker with a new or outdated volume learns the current token from its own cluster.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use futures::future::BoxFuture;
-use milena_archive::bucket::{Location, Standing, Token, TokenStore};
+use milena_archive::bucket::{DataDirectory, Location, Standing, Token, TokenFile, TokenStore};
 use milena_control::{ControlPlane, private_file};
 use milena_node::node::Node;
 use milena_storage::{LogDirs, OpenMode};
-use serde::{Deserialize, Serialize};
 use tokio::{task::block_in_place, time::Instant};
 
 use super::Claimant;
@@ -28,47 +26,31 @@ const MAX_FILE: u64 = 64 << 10;
 pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// Time that a copy of a running broker's files waits before it takes the prefix. An original that still runs replaces the token
 /// meanwhile. This only chooses which side is fenced: safety does not depend on it.
-const COPY_DELAY: Duration = Duration::from_secs(15);
+pub(super) const COPY_DELAY: Duration = Duration::from_secs(15);
 
-/// Content of the file.
-#[derive(Serialize, Deserialize)]
-struct TokenFile {
-    url: String,
-    /// The data directory in which the file was written.
-    directory: Directory,
-    tokens: Vec<Token>,
+fn read_file(dir: &Path) -> Option<TokenFile> {
+    TokenFile::decode(&private_file::read(&dir.join(FILE), MAX_FILE).ok()??)
 }
 
-#[derive(Serialize, Deserialize)]
-struct Directory {
-    path: String,
-    /// Inode number and creation time, which a rename keeps and a copy does not.
-    identity: (u64, Option<SystemTime>),
+/// Reads the file if it was written in another directory and copied to `dir`.
+fn read_copied_file(dir: &Path) -> Option<TokenFile> {
+    let identity = DataDirectory::at(dir).ok()?.identity;
+    read_file(dir).filter(|file| file.directory.identity != identity)
 }
 
-impl Directory {
-    fn at(path: &Path) -> io::Result<Directory> {
-        let metadata = fs::metadata(path)?;
-        let path = fs::canonicalize(path)?.to_string_lossy().into_owned();
-        Ok(Directory { path, identity: (metadata.ino(), metadata.created().ok()) })
-    }
+/// Returns whether the data directories come from a broker that owned a prefix and stopped cleanly.
+pub(super) fn was_stopped_owner(dirs: &LogDirs) -> bool {
+    dirs.in_service().all(|dir| dir.open_mode() == OpenMode::Clean) && has_tokens(dirs)
 }
 
-impl TokenFile {
-    fn read(dir: &Path) -> Option<TokenFile> {
-        serde_json::from_slice(&private_file::read(&dir.join(FILE), MAX_FILE).ok()??).ok()
-    }
-
-    /// Reads the file if it was written in another directory and copied to `dir`.
-    fn read_copied(dir: &Path) -> Option<TokenFile> {
-        let identity = Directory::at(dir).ok()?.identity;
-        TokenFile::read(dir).filter(|file| file.directory.identity != identity)
-    }
+/// Returns whether any data directory has saved tokens.
+pub(super) fn has_tokens(dirs: &LogDirs) -> bool {
+    dirs.in_service().any(|dir| dir.path().join(FILE).exists())
 }
 
 /// Returns whether any data directory is a copy of one that has used a bucket, and has not used the bucket since.
 pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
-    dirs.in_service().any(|dir| TokenFile::read_copied(dir.path()).is_some())
+    dirs.in_service().any(|dir| read_copied_file(dir.path()).is_some())
 }
 
 /// The token store of one process.
@@ -99,11 +81,11 @@ impl ClusterTokens {
     fn find_original(&self, token: Token) -> Option<String> {
         let is_original = |path: &String| {
             let path = Path::new(path);
-            TokenFile::read_copied(path).is_none()
-                && TokenFile::read(path)
+            read_copied_file(path).is_none()
+                && read_file(path)
                     .is_some_and(|file| file.url == self.url.to_string() && file.tokens.contains(&token))
         };
-        let copies = self.dirs.iter().filter_map(|dir| TokenFile::read_copied(dir));
+        let copies = self.dirs.iter().filter_map(|dir| read_copied_file(dir));
         copies.map(|file| file.directory.path).find(is_original)
     }
 
@@ -127,9 +109,12 @@ impl ClusterTokens {
     }
 
     fn write(&self, dir: &Path, tokens: &[Token]) -> io::Result<()> {
-        let file =
-            TokenFile { url: self.url.to_string(), directory: Directory::at(dir)?, tokens: tokens.to_vec() };
-        private_file::replace(&dir.join(FILE), &serde_json::to_vec(&file)?)?;
+        let file = TokenFile {
+            url: self.url.to_string(),
+            directory: DataDirectory::at(dir)?,
+            tokens: tokens.to_vec(),
+        };
+        private_file::replace(&dir.join(FILE), &file.encode()?)?;
         // If a power cut undid the rename, the broker would be fenced by its own token.
         File::open(dir)?.sync_all()
     }
@@ -138,7 +123,7 @@ impl ClusterTokens {
 impl TokenStore for ClusterTokens {
     fn load(&self) -> Vec<Token> {
         let mut tokens = Vec::new();
-        for token in self.dirs.iter().filter_map(|dir| TokenFile::read(dir)).flat_map(|file| file.tokens) {
+        for token in self.dirs.iter().filter_map(|dir| read_file(dir)).flat_map(|file| file.tokens) {
             if !tokens.contains(&token) {
                 tokens.push(token);
             }

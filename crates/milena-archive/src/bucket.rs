@@ -19,6 +19,7 @@ mod requests;
 mod store;
 #[cfg(test)]
 mod tests;
+mod token_file;
 mod upload;
 
 use std::{
@@ -37,6 +38,7 @@ pub(crate) use ownership::OWNER_OBJECT;
 pub use ownership::{Fenced, Ownership, Renewal, Standing, Token, TokenStore};
 use requests::Requests;
 use store::{Condition, Store};
+pub use token_file::{DataDirectory, TokenFile};
 pub use upload::Upload;
 
 /// Why a request was not carried out.
@@ -186,6 +188,11 @@ impl Bucket {
     /// Returns why this cluster must not use the prefix, if a check has found that.
     pub fn fenced(&self) -> Option<Fenced> {
         self.ownership.as_ref()?.fenced()
+    }
+
+    /// Returns the series of this cluster's token, if the series began with a takeover.
+    pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
+        self.ownership.as_ref()?.takeover()
     }
 
     /// Checks that the objects read before this call were written by this cluster, and not by a copy of it.

@@ -3,6 +3,7 @@
 pub mod bucket;
 mod buffers;
 pub mod catalog;
+mod deprecated;
 pub mod layout;
 pub mod manifest;
 pub mod threads;

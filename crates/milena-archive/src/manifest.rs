@@ -27,6 +27,13 @@ pub struct Manifest {
     /// Version of the partition's remote state when this was written; 0 if it had none or an earlier release wrote this.
     #[serde(default)]
     pub remote_version: u32,
+    /// Series of the takeover after which the records were last found to be the owner's (rule 22).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) takeover: Option<Uuid>,
+    /// Log end offset at the first upload of a compacted partition. Replicas may have dropped different tombstones below it, so
+    /// all segments up to here have to come from one replica (rule 18).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) baseline_end: Option<i64>,
     /// The log start offset.
     pub start: i64,
     /// Records below have been compacted.
@@ -93,6 +100,8 @@ impl Manifest {
             leader_epoch: -1,
             sequence: 0,
             remote_version: 0,
+            takeover: None,
+            baseline_end: None,
             start,
             cleaned_to: 0,
             segments: Vec::new(),
@@ -153,6 +162,11 @@ impl Manifest {
     /// The offset behind the last record.
     pub fn end(&self) -> i64 {
         self.segments.last().map_or(self.start, |last| last.end)
+    }
+
+    /// Returns whether the bucket may hold a value whose tombstone only the uploading replica still has.
+    pub(crate) fn has_partial_baseline(&self) -> bool {
+        !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
 
     /// Where it ended at that time, ms. Never within what has been compacted since: keys would be missing.

@@ -18,6 +18,7 @@ mod read;
 mod restored;
 mod search;
 mod state;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -1,10 +1,11 @@
 //! Dead-letter topics (KIP-1191): one record for each that a share group gives up, with where it was and why.
 //!
 //! The share coordinator first learns that a record is on its way there, so the next leader goes on after a crash: a dead letter
-//! may be written twice, and the record is not delivered again.
+//! may be written twice, and the record is not delivered again. While the topic is unavailable, the record stays in flight.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
@@ -31,9 +32,12 @@ use super::{
     read::{fetch_from, read_batches},
 };
 
-/// For so long a topic that may recover is tried again. Then the records are archived without it, and the queue goes on.
-const PATIENCE: Duration = Duration::from_secs(120);
-const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Delays between attempts while the dead-letter topic is unavailable.
+const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(2))
+    .with_jitter()
+    .without_max_times();
 /// How long one append may take to be replicated.
 const REPLICATED_MS: u16 = 10_000;
 /// How long a record may take to come from the bucket, and how often it is looked for.
@@ -57,47 +61,65 @@ struct Letters {
 pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     loop {
         queue.failed.notified().await;
-        let (mut all, mut version) = (Vec::new(), 0);
-        queue.look(&mut |records| {
-            version = records.version();
-            let letters = records.dead_letters();
-            all.extend(letters.map(|(run, cause)| Letters {
-                offsets: run.offsets.clone(),
-                deliveries: run.deliveries,
-                cause,
-            }));
-        });
-        if all.is_empty() {
-            continue;
-        }
-        if queue.until_written(version).await.is_err() {
-            return;
-        }
-        let mut left: u64 = all.iter().map(|letters| records_in(&letters.offsets)).sum();
+        let (mut delays, mut is_reported) = (RETRY_DELAYS.build(), false);
         // In memory of its own: most queues never need it.
-        if let Err(why) = Box::pin(write(queues, queue, &all, &mut left)).await {
-            let (group, partition) = (&*queue.key.group_id, queue.replica.name());
-            let offsets =
-                (all.first().map(|first| first.offsets.start), all.last().map(|last| last.offsets.end - 1));
-            warn!(group, partition, records = left, ?offsets, %why, "records are archived without dead letters");
-            queues.metrics.lost_dead_letters.inc_by(left);
+        while let Err(why) = Box::pin(write_waiting(queues, queue)).await {
+            if queue.why_ended().is_some() {
+                return;
+            }
+            if !std::mem::replace(&mut is_reported, true) {
+                let (group, partition) = (&*queue.key.group_id, queue.replica.name());
+                warn!(group, partition, %why, "cannot write dead letters; their records stay in flight until a retry succeeds");
+            }
+            sleep(delays.next().unwrap_or_default()).await;
         }
-        let settings = queues.settings(&queue.key.group_id);
-        let offsets: Vec<_> = all.into_iter().map(|letters| letters.offsets).collect();
-        queue.change(&settings, |records| records.archive_dead_letters(&offsets));
-        queue.wake_next(&settings);
     }
 }
 
-/// `left` counts down what is written.
-async fn write(queues: &Queues, queue: &Queue, all: &[Letters], left: &mut u64) -> Result<(), Refusal> {
-    let mut patience = Patience::new();
-    let Destination { settings, index, max_bytes } = loop {
-        match find_destination(queues, queue).await {
-            Ok(found) => break found,
-            Err(why) => patience.pause(why).await?,
+/// Makes one attempt to write the dead letters that are waiting. As in Kafka, their records are archived without them if the
+/// configuration allows no dead letters.
+async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
+    let (mut all, mut version) = (Vec::new(), 0);
+    queue.look(&mut |records| {
+        version = records.version();
+        let letters = records.dead_letters();
+        all.extend(letters.map(|(run, cause)| Letters {
+            offsets: run.offsets.clone(),
+            deliveries: run.deliveries,
+            cause,
+        }));
+    });
+    let (Some(first), Some(last)) = (all.first(), all.last()) else { return Ok(()) };
+    let span = first.offsets.start..last.offsets.end;
+    queue.until_written(version).await?;
+    match find_destination(queues, queue).await {
+        Ok(destination) => write(queues, queue, &all, destination).await,
+        Err(why) if why.code == ResponseError::InvalidConfig => {
+            let offsets: Vec<_> = all.into_iter().map(|letters| letters.offsets).collect();
+            let records: u64 = offsets.iter().map(records_in).sum();
+            let (group, partition) = (&*queue.key.group_id, queue.replica.name());
+            warn!(group, partition, records, offsets = ?span, %why, "records are archived without dead letters");
+            queues.metrics.lost_dead_letters.inc_by(records);
+            archive(queues, queue, &offsets);
+            Ok(())
         }
-    };
+        Err(why) => Err(why),
+    }
+}
+
+fn archive(queues: &Queues, queue: &Queue, offsets: &[Range<i64>]) {
+    let settings = queues.settings(&queue.key.group_id);
+    queue.change(&settings, |records| records.archive_dead_letters(offsets));
+    queue.wake_next(&settings);
+}
+
+async fn write(
+    queues: &Queues,
+    queue: &Queue,
+    all: &[Letters],
+    destination: Destination,
+) -> Result<(), Refusal> {
+    let Destination { settings, index, max_bytes } = destination;
     let name = settings.group.dead_letter_topic.as_str();
     let (mut batch, mut causes, mut bytes) = (BatchBuilder::new(0), Vec::new(), HEADER_LEN);
     let mut originals = Originals::default();
@@ -110,7 +132,7 @@ async fn write(queues: &Queues, queue: &Queue, all: &[Letters], left: &mut u64) 
             let bare = OVERHEADS.0
                 + texts.iter().map(|(key, value)| OVERHEADS.1 + key.len() + value.len()).sum::<usize>();
             let original = if settings.group.dead_letter_copy_record {
-                originals.take(queue, offset).await
+                originals.take(queue, offset).await?
             } else {
                 None
             };
@@ -120,35 +142,37 @@ async fn write(queues: &Queues, queue: &Queue, all: &[Letters], left: &mut u64) 
             let size = bare + original.len();
             if !causes.is_empty() && bytes + size > max_bytes.min(MAX_BATCH_BYTES) {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(0));
-                send(queues, (name, index), full, std::mem::take(&mut causes), left).await?;
+                send(queues, queue, (name, index), full, std::mem::take(&mut causes)).await?;
                 bytes = HEADER_LEN;
             }
             batch
                 .append(clock::now_ms(), original.key.as_deref(), original.value.as_deref(), &headers)
                 .map_err(|error| unfit(&error))?;
-            causes.push(letters.cause);
+            causes.push((offset, letters.cause));
             bytes += size;
         }
     }
-    send(queues, (name, index), batch, causes, left).await
+    send(queues, queue, (name, index), batch, causes).await
 }
 
-/// `causes`: of each record in the batch.
+/// Writes a batch and archives its records, so that a retry does not repeat it. `causes` has the offset and cause of each record.
 async fn send(
     queues: &Queues,
+    queue: &Queue,
     (name, index): (&str, i32),
     batch: BatchBuilder,
-    causes: Vec<Cause>,
-    left: &mut u64,
+    causes: Vec<(i64, Cause)>,
 ) -> Result<(), Refusal> {
-    let (records, mut patience) = (batch.build().map_err(|error| unfit(&error))?, Patience::new());
-    while let Err(why) = produce(queues, name, index, records.clone()).await {
-        patience.pause(why).await?;
-    }
-    for cause in causes {
+    produce(queues, name, index, batch.build().map_err(|error| unfit(&error))?).await?;
+    let mut written: Vec<Range<i64>> = Vec::new();
+    for (offset, cause) in causes {
         queues.metrics.count_dead_letter(cause);
-        *left = left.saturating_sub(1);
+        match written.last_mut() {
+            Some(last) if last.end == offset => last.end += 1,
+            _ => written.push(offset..offset + 1),
+        }
     }
+    archive(queues, queue, &written);
     Ok(())
 }
 
@@ -169,24 +193,6 @@ fn header_texts(queue: &Queue, letters: &Letters, offset: i64) -> [(&'static str
 
 fn unfit(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(ResponseError::InvalidConfig, why.to_string())
-}
-
-/// The time that is left to try something again.
-struct Patience(Instant);
-
-impl Patience {
-    fn new() -> Patience {
-        Patience(Instant::now() + PATIENCE)
-    }
-
-    async fn pause(&mut self, why: Refusal) -> Result<(), Refusal> {
-        let may_pass = why.code.is_retriable() || why.code == ResponseError::TopicAlreadyExists;
-        if !may_pass || Instant::now() >= self.0 {
-            return Err(why);
-        }
-        sleep(RETRY_DELAY).await;
-        Ok(())
-    }
 }
 
 /// The place for a queue's dead letters.
@@ -304,27 +310,28 @@ struct Originals {
 
 impl Originals {
     /// The record at an offset, if the log still has it. Offsets have to rise.
-    async fn take(&mut self, queue: &Queue, offset: i64) -> Option<Original> {
+    async fn take(&mut self, queue: &Queue, offset: i64) -> Result<Option<Original>, Refusal> {
         let began = Instant::now();
         while offset >= self.end {
-            let (bytes, _) =
-                read_batches(&queue.replica, fetch_from(offset, Reach::HighWatermark), 1).ok()?;
+            let Ok((bytes, _)) = read_batches(&queue.replica, fetch_from(offset, Reach::HighWatermark), 1)
+            else {
+                return Ok(None);
+            };
             if !bytes.is_empty() {
-                self.take_batch(&bytes, offset)?;
+                self.take_batch(&bytes, offset);
                 break;
             }
             if began.elapsed() > BUCKET_WAITS.0 {
-                // The others would wait as long.
-                self.end = i64::MAX;
-                return None;
+                let why = format!("cannot read offset {offset} from the bucket to copy it");
+                return Err(Refusal::new(ResponseError::RequestTimedOut, why));
             }
             sleep(BUCKET_WAITS.1).await;
         }
         while self.records.front().is_some_and(|record| record.offset < offset) {
             self.records.pop_front();
         }
-        self.records.front().filter(|record| record.offset == offset)?;
-        self.records.pop_front()
+        let is_there = self.records.front().is_some_and(|record| record.offset == offset);
+        Ok(is_there.then(|| self.records.pop_front()).flatten())
     }
 
     fn take_batch(&mut self, bytes: &[u8], from: i64) -> Option<()> {

@@ -148,10 +148,15 @@ impl Queues {
     /// Brings the gauges up to date.
     pub fn refresh_metrics(&self) {
         let queues: Vec<_> = self.queues.lock().values().cloned().collect();
-        let mut in_flight = 0;
+        let (mut in_flight, mut waiting) = (0, 0);
         for queue in &queues {
-            queue.look(&mut |records| in_flight += records.end_offset() - records.start_offset());
+            queue.look(&mut |records| {
+                in_flight += records.end_offset() - records.start_offset();
+                waiting +=
+                    records.dead_letters().map(|(run, _)| run.offsets.end - run.offsets.start).sum::<i64>();
+            });
         }
+        self.metrics.waiting_dead_letters.set(waiting);
         self.metrics.show(self.sessions.lock().len(), queues.len(), in_flight);
     }
 

@@ -24,6 +24,7 @@ pub struct QueueMetrics {
     sessions: Gauge,
     partitions: Gauge,
     in_flight: Gauge,
+    pub(super) waiting_dead_letters: Gauge,
 }
 
 impl QueueMetrics {
@@ -57,6 +58,11 @@ impl QueueMetrics {
                 &metrics.partitions,
             ),
             ("share_in_flight_records", "Records between their start and end offsets", &metrics.in_flight),
+            (
+                "share_waiting_dead_letters",
+                "Records whose dead letter is not written yet",
+                &metrics.waiting_dead_letters,
+            ),
         ];
         for (name, help, gauge) in gauges {
             registry.register(name, help, gauge.clone());

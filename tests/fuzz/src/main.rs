@@ -4,6 +4,7 @@
 
 #![cfg_attr(feature = "libfuzzer", no_main)]
 
+mod bucket;
 mod files;
 mod logs;
 mod memory;

@@ -2,7 +2,7 @@
 
 use milena_broker::fuzzing;
 
-use crate::{logs, memory, registry, samples, schemas, wire, yaml, zookeeper};
+use crate::{bucket, logs, memory, registry, samples, schemas, wire, yaml, zookeeper};
 
 /// Bytes that a target may hold whatever its input: buffers of codecs and of files, a fixed number of them.
 const FIXED: usize = 24 << 20;
@@ -64,4 +64,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "directory", longest: 4096, run: logs::directory, seeds: samples::directories },
     Target { name: "quorum", longest: 8192, run: logs::quorum, seeds: samples::quorums },
     Target { name: "remembered", longest: 8192, run: logs::remembered, seeds: samples::remembered },
+    Target { name: "manifest", longest: 4096, run: bucket::manifest, seeds: bucket::manifests },
+    Target { name: "history", longest: 4096, run: bucket::history, seeds: bucket::histories },
+    Target { name: "ownership", longest: 4096, run: bucket::ownership, seeds: bucket::ownership_files },
+    Target { name: "catalog", longest: 4096, run: bucket::catalog, seeds: bucket::catalogs },
 ];

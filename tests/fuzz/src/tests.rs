@@ -1,8 +1,9 @@
 //! Without libFuzzer: every target on its seeds, and on what is nearly like them.
 
+use milena_archive::{catalog::History, manifest::Manifest};
 use milena_test_support::mutate;
 
-use crate::targets::TARGETS;
+use crate::{bucket, targets::TARGETS};
 
 #[test]
 fn seeds_and_what_is_nearly_like_them_are_survived() {
@@ -33,4 +34,8 @@ fn seeds_are_understood() {
     assert!(files >= 10, "a log with {files} kinds of files");
     let files = crate::files::split(&of("directory")[0]).len();
     assert!(files >= 14, "a directory with {files} files");
+    assert_eq!(Manifest::decode(&of("manifest")[0]).unwrap().segments.len(), 2);
+    assert_eq!(History::decode(&of("history")[0]).unwrap().at(1).unwrap().segments.len(), 2);
+    assert!(bucket::acquire(&of("ownership")[0]), "the token file proves ownership");
+    assert!(bucket::read_catalog(&of("catalog")[0]) && bucket::read_claim(&of("catalog")[1]));
 }

@@ -32,8 +32,9 @@ const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(10))
     .with_jitter()
     .without_max_times();
-/// After a round that a change has overtaken.
-const CHANGED_PAUSE: Duration = Duration::from_millis(50);
+/// Delays after rounds that a change of the partition has interrupted.
+const CHANGED_WAITS: ExponentialBuilder =
+    RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
 /// The cache takes at most this part of a volume.
 const CACHE_PART: u64 = 10;
 
@@ -214,11 +215,13 @@ impl Watched {
 async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLog>, leader_epoch: i32) {
     let mut keeper = Keeper::new(archived.clone(), replica.clone(), leader_epoch);
     let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
+    let mut changed_waits = CHANGED_WAITS.build();
     loop {
         // On the heap while it runs: a keeper that waits takes little memory.
         let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
         match round {
             Ok(has_more) => {
+                changed_waits = CHANGED_WAITS.build();
                 if std::mem::take(&mut has_failed) {
                     debug!(partition = %replica.name(), "the bucket is kept again");
                     waits = RETRY_WAITS.build();
@@ -228,7 +231,7 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
                     false => drop(timeout(round_interval(&node.config()), archived.until_work()).await),
                 }
             }
-            Err(TierError::Changed) => sleep(CHANGED_PAUSE).await,
+            Err(TierError::Changed) => sleep(changed_waits.next().unwrap_or_default()).await,
             Err(error) => {
                 let partition = replica.name();
                 match (&error, std::mem::replace(&mut has_failed, true)) {
@@ -271,7 +274,7 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
 /// Tells a log that begins at `offset` which producers wrote before. Nothing waits for that: until then they are taken for new ones.
 async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
-        match archived.producers_before(offset).await {
+        match archived.read_producers_before(offset).await {
             Ok(None) if replica.may_have_remote_records() => {}
             Ok(snapshot) => {
                 let snapshot = snapshot.unwrap_or_default();

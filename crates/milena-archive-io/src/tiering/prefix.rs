@@ -1,14 +1,20 @@
 //! Detects a prefix that is not the one in which this cluster's records are stored. If the cluster claimed it, other partitions
 //! would be tiered there, and their records would be out of reach once the URL is corrected.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use milena_archive::{
     bucket::{Bucket, BucketError},
-    layout::{PartitionFolder, TOPICS},
+    catalog::Claim,
+    layout::{PartitionFolder, TOPICS, topic_folder},
+    manifest::Manifest,
+    tier::TierError,
 };
+use milena_config::TopicConfig;
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::RemoteData;
 use milena_node::node::Node;
+use tokio::task::block_in_place;
 use uuid::Uuid;
 
 use crate::claim;
@@ -21,6 +27,7 @@ const MAX_PROBES: usize = 16;
 /// # Errors
 /// [`BucketError::Denied`] if it holds none of them, or the error of a failed request.
 pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
+    check_previous_prefix(bucket, node).await?;
     let expected = expected_manifests(node);
     let Some((example, _)) = expected.values().next() else { return Ok(()) };
     let url = bucket.location();
@@ -42,6 +49,73 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
         "{url} has no manifest of the topics that have tiered records, such as {example}, so nothing is written there. Check \
          the URL, and that its volume is mounted"
     )))
+}
+
+/// Refuses a changed URL if the previous prefix has records that the new one lacks. This covers partitions that an earlier release
+/// has tiered on other brokers, which have no remote state yet.
+async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
+    let url = bucket.location();
+    let Some(previous_url) = block_in_place(|| claim::previous_url(node, url)) else { return Ok(()) };
+    let image = node.control.image().borrow().clone();
+    let search = async {
+        let previous = bucket.at(&previous_url).map_err(BucketError::Denied)?.read_only();
+        find_unrecorded_partition(&previous, &image).await
+    };
+    match search.await {
+        Ok(None) => Ok(()),
+        Ok(Some((name, folder))) => match bucket.get(&folder.manifest()).await {
+            Err(BucketError::NotFound) => Err(BucketError::Denied(format!(
+                "{url} has no manifest of {name}-{}, whose tiered records are in {previous_url}, so nothing is written \
+                 there. Check the URL, and that its volume is mounted",
+                folder.partition
+            ))),
+            found => found.map(drop),
+        },
+        // The prefix was moved, with its claim.
+        Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
+        Err(error) => {
+            let (config, view) = (node.config(), node.view());
+            let may_have_records = |topic: &&Arc<Topic>| {
+                let is_unknown = |index| {
+                    !topic.remote.contains_key(&index) && view.hosted.partition(topic.id, index).is_none()
+                };
+                !topic.is_internal()
+                    && (0..topic.partition_count()).any(is_unknown)
+                    && TopicConfig::resolve(&config, &topic.config).tier.enabled
+            };
+            let Some(topic) = image.topics.values().find(may_have_records) else { return Ok(()) };
+            Err(BucketError::Denied(format!(
+                "the URL changed to {url}, and topic {} may have tiered records in {previous_url}, which cannot be read \
+                 ({error}). Check the URL. If that prefix is permanently gone, set remote.storage.enable=false on the topic \
+                 until the new prefix is accepted",
+                topic.name
+            )))
+        }
+    }
+}
+
+/// Returns a partition that has segments in `bucket` and no remote state, with the name of its topic.
+async fn find_unrecorded_partition(
+    bucket: &Bucket,
+    image: &ClusterImage,
+) -> Result<Option<(Arc<str>, PartitionFolder)>, TierError> {
+    for name in bucket.folders(TOPICS).await? {
+        let Some(topic) = name.parse().ok().and_then(|id| image.topic_by_id(id)) else { continue };
+        for name in bucket.folders(&topic_folder(topic.id)).await? {
+            let Some(partition) = name.parse::<i32>().ok().filter(|index| !topic.remote.contains_key(index))
+            else {
+                continue;
+            };
+            let folder = PartitionFolder { topic_id: topic.id, partition };
+            if Manifest::read(bucket, folder)
+                .await?
+                .is_some_and(|(manifest, _)| !manifest.segments.is_empty())
+            {
+                return Ok(Some((topic.name.clone(), folder)));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the name and one partition of each topic that has, or may have, records in the bucket.

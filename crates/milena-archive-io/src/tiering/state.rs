@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backon::BackoffBuilder as _;
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::RemoteChange;
 use milena_node::node::Node;
@@ -11,14 +12,12 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::archive;
-use crate::{Storage, claim};
+use crate::{RETRY_DELAYS, Storage, claim};
 
 /// Interval between checks of the replicas.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Proposals that arrive within this time are written together.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
-/// Delay after a failed write.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Records proposed states until the task is dropped.
 pub(super) async fn run(node: &Node) {
@@ -27,17 +26,20 @@ pub(super) async fn run(node: &Node) {
         until_any_remote_state(node).await;
     }
     let (mut has_failed, mut is_reported) = (false, false);
+    let mut delays = RETRY_DELAYS.build();
     loop {
         let changes = pending_changes(&node.view());
-        if !changes.is_empty() {
-            let failure = node.control.change_remote(changes).await.err();
-            if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
+        if !changes.is_empty()
+            && let Err(error) = node.control.change_remote(changes).await
+        {
+            if !std::mem::replace(&mut has_failed, true) {
                 warn!(%error, "cannot record which partitions have records in the bucket; retrying");
             }
-            has_failed = failure.is_some();
+            sleep(delays.next().unwrap_or_default()).await;
+            continue;
         }
+        (has_failed, delays) = (false, RETRY_DELAYS.build());
         match archive {
-            _ if has_failed => sleep(RETRY_DELAY).await,
             Some(archive) => drop(timeout(INTERVAL, archive.until_proposal()).await),
             None => {
                 report_missing_bucket(node, &mut is_reported);

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,15 @@ struct OwnerRecord {
     incarnation: Option<Uuid>,
     /// Whether the series began with a takeover, after which records may differ from those of the previous owner.
     taken_over: bool,
+    /// Number of times that a running owner could not share a replacement for this token.
+    #[serde(default)]
+    heartbeats: u64,
+}
+
+impl OwnerRecord {
+    fn encode(&self) -> Result<Bytes, BucketError> {
+        serde_json::to_vec(self).map(Bytes::from).map_err(|error| BucketError::Denied(error.to_string()))
+    }
 }
 
 /// A cluster's relation to the token that it found in the bucket.
@@ -145,13 +155,20 @@ pub struct Ownership {
     /// Also the queue for requests to `owner.json`, which have to run one at a time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
+    /// Series of the token that was held last, if the series began with a takeover.
+    takeover: Mutex<Option<Uuid>>,
 }
 
 impl Ownership {
     /// Loads the saved tokens. `bucket` must have no gate.
     pub fn new(bucket: Bucket, store: Box<dyn TokenStore>, renewal: Renewal) -> Ownership {
         let state = State { saved: store.load(), ..State::default() }.into();
-        Ownership { bucket, store, renewal, started: AtomicU64::new(0), state, fenced: Mutex::default() }
+        let (started, fenced, takeover) = Default::default();
+        Ownership { bucket, store, renewal, started, state, fenced, takeover }
+    }
+
+    pub(super) fn takeover(&self) -> Option<Uuid> {
+        *self.takeover.lock()
     }
 
     /// Returns why the cluster is fenced, if the last check found that it is.
@@ -185,6 +202,25 @@ impl Ownership {
             }
         }
         Err(self.contended())
+    }
+
+    /// Checks that no owner which cannot replace its token is running during `wait`.
+    ///
+    /// # Errors
+    /// [`BucketError::Denied`] if such an owner is running, or any error of the bucket.
+    pub async fn check_no_heartbeat(&self, wait: impl Future<Output = ()>) -> Result<(), BucketError> {
+        let Some((before, _)) = self.read().await? else { return Ok(()) };
+        wait.await;
+        match self.read().await? {
+            Some((after, _)) if after.token == before.token && after.heartbeats != before.heartbeats => {
+                Err(BucketError::Denied(format!(
+                    "a broker that cannot reach its API server still uses {}, and it may belong to a cluster that this one \
+                     was restored from. Restore its access to the API server, or stop it",
+                    self.bucket.location()
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks that no other cluster had taken the prefix when this call began.
@@ -301,19 +337,26 @@ impl Ownership {
             token,
             incarnation: incarnation.or(old.and_then(|record| record.incarnation)),
             taken_over: own.map_or(old.is_some() || state.has_owned(), |record| record.taken_over),
+            heartbeats: 0,
         };
-        let bytes = serde_json::to_vec(&record).map_err(|error| BucketError::Denied(error.to_string()))?;
         (state.held, state.pending) = (None, Some((replaced, token)));
         self.save(state, current, Some(token))?;
         let series: Vec<Token> =
             state.saved.iter().filter(|one| one.series == token.series).copied().collect();
-        self.store.share(&series).await.map_err(BucketError::Unavailable)?;
+        if let Err(reason) = self.store.share(&series).await {
+            if let Some(own) = own {
+                // A backup with this token would otherwise conclude that its original has stopped.
+                let heartbeat = OwnerRecord { heartbeats: own.heartbeats.wrapping_add(1), ..own };
+                self.bucket.put_if(OWNER_OBJECT, heartbeat.encode()?, version.as_ref()).await?;
+            }
+            return Err(BucketError::Unavailable(reason));
+        }
         if let Some(written_at) =
             state.written_at.filter(|_| self.bucket.location().scheme() == Scheme::Google)
         {
             sleep_until(written_at + GOOGLE_WRITE_INTERVAL).await;
         }
-        let version = self.bucket.put_if(OWNER_OBJECT, bytes.into(), version.as_ref()).await?;
+        let version = self.bucket.put_if(OWNER_OBJECT, record.encode()?, version.as_ref()).await?;
         (state.pending, state.written_at) = (None, Some(Instant::now()));
         self.hold(state, record, version);
         Ok(())
@@ -335,6 +378,7 @@ impl Ownership {
 
     fn hold(&self, state: &mut State, record: OwnerRecord, version: Version) {
         state.held = Some((record, version));
+        *self.takeover.lock() = record.taken_over.then_some(record.token.series);
         *self.fenced.lock() = None;
     }
 

@@ -48,13 +48,20 @@ pub trait LocalLog: Send + Sync {
     /// Its log goes on from what the bucket has: it may take records.
     fn note_start_known(&self, leader_epoch: i32);
     /// Returns whether the log is empty and waits to learn where it starts.
-    fn is_held(&self) -> bool;
+    fn is_held(&self) -> bool {
+        false
+    }
     /// Returns whether the log follows another cluster, which can move its start past the end of the manifest.
-    fn is_mirrored(&self) -> bool;
-    /// Returns a snapshot of the partition's remote state.
-    fn remote(&self) -> RemoteTracker;
+    fn is_mirrored(&self) -> bool {
+        false
+    }
+    /// Returns a snapshot of the partition's remote state. By default none is recorded: uploads start at once, and the keeper
+    /// looks for the partition's objects before it concludes that there is no manifest.
+    fn remote(&self) -> RemoteTracker {
+        RemoteTracker::without_control_plane()
+    }
     /// Proposes a remote state, which takes effect once the control plane has recorded it.
-    fn propose_remote(&self, leader_epoch: i32, data: RemoteData);
+    fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
 
 /// Keeps one partition's objects, for one leader epoch.
@@ -156,7 +163,15 @@ impl Keeper {
         if self.local.remote().has_discarded(&found) {
             next.clear(log.start, delete_at_ms(policy));
         }
-        let lineage = plan::lineage(&next, log.clone(), &reader.epochs(), self.leader_epoch);
+        let mut lineage = plan::lineage(&next, log.clone(), &reader.epochs(), self.leader_epoch);
+        let takeover = self.log.archive.bucket.takeover().filter(|_| version.is_some());
+        if takeover.is_some() && takeover != found.takeover {
+            lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
+        }
+        // A shorter log can still take records that collide with the manifest's, until it continues from the manifest's end.
+        if lineage != Lineage::Shorter {
+            next.takeover = takeover.or(next.takeover);
+        }
         if let Lineage::DiffersFrom(offset) = lineage {
             next.cut(offset, policy.now_ms.saturating_add(SET_ASIDE_MS));
             if next.segments != found.segments {
@@ -165,6 +180,14 @@ impl Keeper {
                     "LOSS: this leader has other records than the bucket; those of the bucket are set aside for a week"
                 );
             }
+        }
+        if found.leader_epoch < self.leader_epoch && next.has_partial_baseline() {
+            plan::restart_baseline(
+                &mut next,
+                log.clone(),
+                |offset| reader.epoch_at(offset),
+                delete_at_ms(policy),
+            );
         }
         let is_new = version.is_none();
         if is_new {
@@ -189,15 +212,16 @@ impl Keeper {
             // The manifest may describe other records if this is a copy of the data directory that owns the prefix.
             self.log.archive.bucket.pass_gate().await?;
         }
-        let manifest = self.manifest()?;
         if lineage == Lineage::Shorter {
+            let manifest = self.manifest()?;
             if !aside(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
                 return Err(TierError::Changed);
             }
             info!(partition = %self.log.folder, from = log.end, to = manifest.end(), "the log goes on where the bucket ends");
             self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
+            self.change(|next| next.takeover = takeover.or(next.takeover)).await?;
         }
-        self.log.show(self.leader_epoch, manifest);
+        self.log.show(self.leader_epoch, self.manifest()?);
         self.local.note_start_known(self.leader_epoch);
         Ok(())
     }
@@ -302,6 +326,7 @@ impl Keeper {
         let _turn = archive.manifests.acquire().await;
         if held.version.is_none() {
             archive.verify_prefix().await?;
+            next.takeover = archive.bucket.takeover();
         }
         let version = match archive.bucket.put_if(&name, next.encode().into(), held.version.as_ref()).await {
             Err(BucketError::LostRace | BucketError::NotFound) => {
@@ -441,7 +466,13 @@ impl Keeper {
         if segment.start > before.end() && !before.segments.is_empty() && self.log.wanted_start() == 0 {
             warn!(partition = %log.folder, from = before.end(), to = segment.start, "records were deleted before they were copied");
         }
-        self.change(|next| next.push(segment, &epochs)).await?;
+        self.change(|next| {
+            if next.segments.is_empty() {
+                next.baseline_end = policy.log.cleanup_compact.then(|| reader.log_end_offset());
+            }
+            next.push(segment, &epochs);
+        })
+        .await?;
         debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "copied to the bucket");
         Ok(true)
     }

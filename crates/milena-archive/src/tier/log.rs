@@ -138,7 +138,7 @@ impl ArchivedLog {
     ///
     /// # Errors
     /// The bucket does not answer.
-    pub async fn producers_before(&self, offset: i64) -> Result<Option<Bytes>, TierError> {
+    pub async fn read_producers_before(&self, offset: i64) -> Result<Option<Bytes>, TierError> {
         let _turn = self.archive.manifests.acquire().await;
         let Some((manifest, _)) = Manifest::read(&self.archive.bucket, self.folder).await? else {
             return Ok(None);

@@ -116,7 +116,7 @@ pub(super) fn local_start(
     active_bytes: u64,
     policy: &Policy,
 ) -> i64 {
-    if !policy.tier.copies() || !policy.all_read_bucket {
+    if !policy.tier.copies() || !policy.all_read_bucket || manifest.has_partial_baseline() {
         return manifest.start;
     }
     let copied = || sealed.iter().take_while(|segment| segment.end <= manifest.end());
@@ -187,6 +187,26 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= FEWEST_TO_MERGE);
     let mut groups = runs.flat_map(|run| group_to_clean(run, MERGED_BYTES.min(log.segment_bytes.into())));
     groups.find(|group| group.len() >= FEWEST_TO_MERGE)
+}
+
+/// Removes the segments of an earlier leader's partial baseline, so that the leader with this `log` uploads its own (rule 18).
+pub(super) fn restart_baseline(
+    manifest: &mut Manifest,
+    log: Range<i64>,
+    epoch_at: impl Fn(i64) -> Option<i32>,
+    delete_at_ms: i64,
+) {
+    manifest.baseline_end = Some(log.end);
+    if log.end < manifest.end() {
+        // The bucket has the only copy, and the log is about to continue from its end.
+        return;
+    }
+    let from = log.start.max(manifest.start);
+    manifest.cut(from, delete_at_ms);
+    if let Some(epoch) = epoch_at(manifest.start - 1).filter(|_| manifest.segments.is_empty()) {
+        // By this epoch the next leader recognizes a log that still has deleted records.
+        manifest.epochs = vec![(epoch, manifest.start)];
+    }
 }
 
 /// How a leader's log and the manifest that it finds go together (rule 20).

@@ -14,9 +14,16 @@ pub struct RemoteTracker {
     proposed: Option<(i32, RemoteState)>,
     /// Whether a release that records no remote state may have tiered the partition.
     may_be_legacy: bool,
+    /// Whether no state will ever be recorded, so that uploads cannot wait for one.
+    lacks_control_plane: bool,
 }
 
 impl RemoteTracker {
+    /// Returns the tracker of a log that cannot record a remote state.
+    pub(super) fn without_control_plane() -> RemoteTracker {
+        RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
+    }
+
     /// Takes in the state that the control plane shows, and returns whether it changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
         // A restored backup, or an operator of an earlier release, can take an entry back.
@@ -67,7 +74,7 @@ impl RemoteTracker {
     /// Returns whether the leader of that epoch may upload segments and delete their local copies. It may not while it has
     /// proposed another state, because that state can be recorded at any time.
     pub fn allows_tiering(&self, leader_epoch: i32) -> bool {
-        self.is_present() && self.proposal(leader_epoch).is_none()
+        self.lacks_control_plane || (self.is_present() && self.proposal(leader_epoch).is_none())
     }
 
     /// Returns whether `manifest` names records that a user has given up.

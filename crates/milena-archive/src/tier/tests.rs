@@ -7,3 +7,4 @@ mod mistakes;
 mod node;
 mod restores;
 mod simulation;
+mod takeover;

@@ -19,6 +19,7 @@ struct Durable {
     /// The records that the cluster has acknowledged.
     log: Vec<u64>,
     disks_fail: bool,
+    api_server_fails: bool,
 }
 
 type Cluster = Arc<Mutex<Durable>>;
@@ -46,6 +47,9 @@ impl TokenStore for Store {
     fn share<'a>(&'a self, tokens: &'a [Token]) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             sleep(Duration::from_millis(10)).await;
+            if self.cluster.lock().api_server_fails {
+                return Err("no API server".to_owned());
+            }
             if self.has_leases {
                 self.cluster.lock().leases[self.broker] = tokens.to_vec();
             }
@@ -209,6 +213,25 @@ async fn a_fenced_cluster_changes_nothing_until_the_claim_has_a_new_incarnation(
     copy.ownership.acquire(second).await.unwrap();
     assert!(original.ownership.acquire(second).await.is_err());
     assert!(!original.bucket.fenced().unwrap().shares_history);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_notices_an_original_that_runs_without_its_api_server() {
+    let (bucket, cluster) = (Bucket::in_memory(), Cluster::default());
+    let [original, sibling] =
+        [0, 1].map(|broker| Process::start(&bucket, &cluster, broker, Renewal::Explicit));
+    original.ownership.acquire(None).await.unwrap();
+    let backup = Process::start(&bucket, &copy_of(&cluster), 0, Renewal::Explicit);
+    backup.ownership.check_no_heartbeat(async {}).await.unwrap();
+
+    cluster.lock().api_server_fails = true;
+    let failed_renewal = async { assert!(original.ownership.renew().await.is_err()) };
+    assert!(matches!(backup.ownership.check_no_heartbeat(failed_renewal).await, Err(BucketError::Denied(_))));
+    sibling.bucket.put("object", "new".into()).await.unwrap();
+
+    cluster.lock().api_server_fails = false;
+    original.ownership.renew().await.unwrap();
+    assert!(backup.ownership.acquire(None).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

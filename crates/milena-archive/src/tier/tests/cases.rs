@@ -1,17 +1,18 @@
 //! What the simulation does not come by.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
 
-use milena_storage::SealedSegment;
+use milena_storage::{LogReader, SealedSegment};
 
 use super::node::{FOLDER, Node, batch, marker, policy, settle};
 use crate::{
     bucket::Bucket,
     manifest::Manifest,
-    tier::{CHUNK_BYTES, Keeper, LocalLog as _, Located, Origin, TierError, Wanted, plan},
+    tier::{CHUNK_BYTES, Keeper, LocalLog, Located, Origin, TierError, Wanted, plan},
 };
 
 /// A leader with so many sealed segments of two records, each of the time of its offset and one of three keys.
@@ -164,7 +165,7 @@ async fn a_new_replica_learns_the_producers_of_before_its_start() {
     settle(&mut keeper, &policy()).await;
 
     let new = Node::new(&bucket, &policy().log);
-    let snapshot = new.archived.producers_before(1).await.unwrap().unwrap();
+    let snapshot = new.archived.read_producers_before(1).await.unwrap().unwrap();
     let mut log = new.log.lock();
     log.truncate_fully_and_start_at(1, 0).unwrap();
     log.add_earlier_producers(&snapshot, 0);
@@ -327,6 +328,94 @@ async fn nothing_is_uploaded_before_the_remote_state_is_recorded() {
     node.remote.lock().observe(proposed);
     settle(&mut keeper, &policy()).await;
     assert_eq!(node.reader().log_start_offset(), 4);
+}
+
+#[tokio::test]
+async fn a_deleted_key_stays_deleted_if_the_leader_fails_during_the_first_uploads() {
+    let mut policy = policy();
+    (policy.log.cleanup_compact, policy.log.cleanup_delete) = (true, false);
+    (policy.log.min_cleanable_dirty_millionths, policy.log.delete_retention_ms) = (0, 0);
+    for rounds in 0..8 {
+        let bucket = Bucket::in_memory();
+        let [leader, follower] = [(); 2].map(|()| Node::new(&bucket, &policy.log));
+        let mut keeper = leader.lead(0);
+        let records = [
+            (&b"gone"[..], Some(&b"value"[..])),
+            (b"gone", None),
+            (b"kept", Some(b"1")),
+            (b"kept", Some(b"2")),
+        ];
+        // Before tiering is enabled, only the follower compacts its log.
+        for (now_ms, (key, value)) in (0..).zip(records) {
+            leader.append(&batch(now_ms, key, value, None));
+            leader.roll();
+            follower.follow(&leader);
+            follower.roll();
+            follower.clean(now_ms, false);
+        }
+        leader.commit();
+        let on_disk = follower.reader().read(0, 1 << 20, i64::MAX, true).unwrap().bytes;
+        assert!(!on_disk.windows(4).any(|bytes| bytes == b"gone"), "the follower still has the tombstone");
+
+        for _ in 0..rounds {
+            keeper.run_round(&policy).await.unwrap();
+        }
+        follower.follow(&leader);
+        follower.remote.lock().observe(leader.remote().recorded());
+        settle(&mut follower.lead(1), &policy).await;
+        let state: BTreeMap<_, _> =
+            follower.consume(1 << 20).await.into_iter().map(|(_, key, value)| (key, value)).collect();
+        assert_eq!(state.get(&b"gone"[..]).cloned().flatten(), None, "after {rounds} rounds");
+        assert_eq!(
+            (state[&b"kept"[..]].as_deref(), follower.reader().log_start_offset()),
+            (Some(&b"2"[..]), 4)
+        );
+    }
+}
+
+/// A log that has only the required methods.
+struct MinimalLog(Arc<Node>);
+
+impl LocalLog for MinimalLog {
+    fn reader(&self) -> Arc<LogReader> {
+        self.0.reader()
+    }
+
+    fn leads_in(&self, leader_epoch: i32) -> bool {
+        self.0.leads_in(leader_epoch)
+    }
+
+    fn stable_end(&self) -> i64 {
+        self.0.stable_end()
+    }
+
+    fn producers_at(&self, offset: i64) -> Vec<u8> {
+        self.0.producers_at(offset)
+    }
+
+    fn drop_below(&self, leader_epoch: i32, offset: i64) {
+        self.0.drop_below(leader_epoch, offset);
+    }
+
+    fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
+        self.0.go_on_from(leader_epoch, log_end, offset)
+    }
+
+    fn note_start_known(&self, _: i32) {}
+}
+
+#[tokio::test]
+#[expect(deprecated)]
+async fn a_log_without_remote_state_is_tiered_and_notices_a_missing_manifest() {
+    let bucket = Bucket::in_memory();
+    let (node, _) = filled(&bucket, 0, 2);
+    let keeper = || Keeper::new(node.archived.clone(), Arc::new(MinimalLog(node.clone())), 0);
+    settle(&mut keeper(), &policy()).await;
+    assert_eq!((offsets(&node).await, node.reader().log_start_offset()), (vec![0, 1, 2, 3], 4));
+
+    bucket.delete(&FOLDER.manifest()).await.unwrap();
+    assert!(matches!(keeper().run_round(&policy()).await, Err(TierError::ManifestMissing(_))));
+    assert!(node.archived.producers_before(4).await.unwrap().is_empty());
 }
 
 #[test]

@@ -23,6 +23,7 @@ use crate::{
 };
 
 const STEPS: usize = 500;
+const UNTIERED_RECORDS: usize = 12;
 const FAILING_PERCENT: u32 = 20;
 /// Longer than any retry delay, so that each poll of a keeper is one more attempt.
 const STEP: Duration = Duration::from_secs(60);
@@ -89,6 +90,11 @@ impl World {
         };
         world.nodes = (0..3).map(|_| world.empty_node(&world.bucket)).collect();
         world.elect(0);
+        if !world.policy.tier.enabled {
+            // No round has run, so nothing suggests that an earlier release has tiered the partition.
+            world.nodes.iter().for_each(|node| *node.remote.lock() = RemoteTracker::default());
+            world.run_without_tiering();
+        }
         world
     }
 
@@ -148,12 +154,21 @@ impl World {
 
     /// Compacts one replica's log on disk.
     fn clean(&mut self, number: usize) {
-        let (node, limits) = (&self.nodes[number], self.policy.cleaner.as_ref().unwrap());
-        let keeps_tombstones = self.policy.tier.enabled || node.remote().keeps_tombstones();
-        let mut log = node.log.lock();
-        if let Some(task) = log.clean_task(self.policy.now_ms, node.high_watermark.load(SeqCst)).unwrap() {
-            let cleaned = task.keeping_tombstones(keeps_tombstones).run(limits, &()).unwrap();
-            log.install(cleaned).unwrap().remove().unwrap();
+        let node = &self.nodes[number];
+        node.clean(self.policy.now_ms, self.policy.tier.enabled || node.remote().keeps_tombstones());
+    }
+
+    /// Gives a topic that is not tiered yet a history, of which each replica has compacted a different part.
+    fn run_without_tiering(&mut self) {
+        for _ in 0..UNTIERED_RECORDS {
+            self.policy.now_ms += 1;
+            self.produce();
+            for number in 0..3 {
+                self.nodes[number].roll();
+                if self.random.random_ratio(number as u32, 2) {
+                    self.clean(number);
+                }
+            }
         }
     }
 
@@ -326,6 +341,9 @@ impl World {
             let expected: Vec<_> = self.acknowledged.iter().filter(is_kept).collect();
             assert_eq!(read.iter().filter(is_kept).collect::<Vec<_>>(), expected);
         }
+        if shown.has_partial_baseline() {
+            self.reached.insert("a baseline was partial");
+        }
         if !self.policy.tier.enabled && leader.start() < local_start {
             self.reached.insert("the bucket served while tiering was off");
         }
@@ -373,5 +391,5 @@ async fn operator_mistakes_lose_no_records() {
         world.heal().await;
         reached.append(&mut world.reached);
     }
-    assert!(reached.len() == 5 || std::env::var_os("MILENA_SEEDS").is_some(), "only reached {reached:?}");
+    assert!(reached.len() == 6 || std::env::var_os("MILENA_SEEDS").is_some(), "only reached {reached:?}");
 }

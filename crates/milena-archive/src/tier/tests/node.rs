@@ -135,6 +135,16 @@ impl Node {
         self.archived.delete_records(offset);
     }
 
+    /// Compacts the log on disk.
+    pub fn clean(&self, now_ms: i64, keeps_tombstones: bool) {
+        let (mut log, limits) =
+            (self.log.lock(), CleanerLimits { map_bytes: 4096, ..CleanerLimits::default() });
+        if let Some(task) = log.clean_task(now_ms, self.high_watermark.load(SeqCst)).unwrap() {
+            let cleaned = task.keeping_tombstones(keeps_tombstones).run(&limits, &()).unwrap();
+            log.install(cleaned).unwrap().remove().unwrap();
+        }
+    }
+
     pub fn roll(&self) {
         self.log.lock().roll(0).unwrap();
     }
@@ -240,14 +250,6 @@ impl LocalLog for Node {
     }
 
     fn note_start_known(&self, _: i32) {}
-
-    fn is_held(&self) -> bool {
-        false
-    }
-
-    fn is_mirrored(&self) -> bool {
-        false
-    }
 
     fn remote(&self) -> RemoteTracker {
         *self.remote.lock()

@@ -238,7 +238,9 @@ impl World {
         let Some((now, _)) = Manifest::read(&self.bucket, FOLDER).await.unwrap() else { return };
         let before = std::mem::replace(&mut self.seen, now.clone());
         assert!(now.leader_epoch >= before.leader_epoch, "an old leader has written the manifest");
-        assert!(now.end() >= before.end() || before.sequence == 0, "the manifest has lost its end");
+        let restarts_baseline = before.has_partial_baseline() && now.leader_epoch > before.leader_epoch;
+        let may_shrink = before.sequence == 0 || restarts_baseline;
+        assert!(now.end() >= before.end() || may_shrink, "the manifest has lost its end");
         assert!(now.start >= self.deleted.1, "deleted records are back");
         let there = self.objects().await;
         assert!(now.segments.iter().all(|segment| there.contains(&segment.id)), "a named object is gone");

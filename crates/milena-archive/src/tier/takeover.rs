@@ -1,0 +1,117 @@
+//! Compares a leader's log with the bucket after its cluster has taken the prefix over (rule 22).
+//!
+//! Two copies of a cluster count leader epochs independently, so they can write different records at one offset in the same
+//! epoch. Only the batches themselves show where the two separated.
+
+use std::ops::Range;
+
+use milena_records::Batches;
+use milena_storage::LogReader;
+
+use super::{CHUNK_BYTES, Keeper, Policy, TierError, aside, plan::Lineage};
+use crate::manifest::Manifest;
+
+impl Keeper {
+    /// Corrects `by_epochs`, which is the result of comparing the leader epochs of the manifest and the log at offsets `log`.
+    pub(super) async fn compare_records(
+        &self,
+        manifest: &Manifest,
+        log: Range<i64>,
+        by_epochs: Lineage,
+        policy: &Policy,
+    ) -> Result<Lineage, TierError> {
+        let end = match by_epochs {
+            Lineage::DiffersFrom(offset) => offset,
+            Lineage::Same | Lineage::Shorter => log.end,
+        };
+        let (start, end) = (log.start.max(manifest.start), end.min(manifest.end()));
+        if end <= log.start {
+            return Ok(by_epochs);
+        }
+        if manifest.segments.is_empty() {
+            return Ok(Lineage::DiffersFrom(log.start));
+        }
+        if end <= start {
+            let may_drop_log = aside(|| has_expired(&self.local.reader(), policy))?;
+            return match by_epochs {
+                Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.incomparable(
+                    "the bucket starts after the log's end",
+                    "move the manifest's folder out of the prefix and give up the tiered records",
+                )),
+                _ => Ok(by_epochs),
+            };
+        }
+        if policy.log.cleanup_compact {
+            // Either side may have compacted earlier batches, so a difference there proves nothing.
+            if self.matching_end(manifest, end - 1..end).await? >= end {
+                return Ok(by_epochs);
+            }
+            let log_replaces_bucket = manifest.cleaned_to <= log.start && log.end >= manifest.end();
+            return match log_replaces_bucket {
+                true => Ok(Lineage::DiffersFrom(log.start)),
+                false => Err(self.incomparable(
+                    "they differ, and compaction hides where they separated",
+                    "set cleanup.policy=delete and retention.ms=-1 until the partition recovers",
+                )),
+            };
+        }
+        Ok(match self.matching_end(manifest, start..end).await? {
+            offset if offset >= end => by_epochs,
+            offset if offset == start => Lineage::DiffersFrom(log.start),
+            offset => Lineage::DiffersFrom(offset),
+        })
+    }
+
+    /// Returns the offset up to which the log and the bucket have the same batches, starting at `offsets.start`.
+    async fn matching_end(&self, manifest: &Manifest, offsets: Range<i64>) -> Result<i64, TierError> {
+        let (reader, mut next) = (self.local.reader(), offsets.start);
+        for segment in manifest.segments_from(next) {
+            let (object, index) = self.log.open(manifest, segment).await?;
+            for chunk in object.chunks(&index, next) {
+                let stored = self.log.archive.read_served(&object, chunk, next).await?;
+                next = aside(|| match_batches(&reader, &stored, next..offsets.end))?;
+                if next >= offsets.end || next < chunk.end.min(segment.end) {
+                    return Ok(next);
+                }
+            }
+        }
+        Ok(next)
+    }
+
+    fn incomparable(&self, cause: &str, remedy: &str) -> TierError {
+        TierError::Local(format!(
+            "after the takeover of the prefix, the log cannot be joined with {}, because {cause}. Both stay unchanged. To use \
+             the bucket's records, restore a new cluster from this prefix. To use the log's records instead, {remedy}",
+            self.log.folder.manifest()
+        ))
+    }
+}
+
+/// Returns the offset up to which the log has the batches in `stored`.
+fn match_batches(reader: &LogReader, stored: &[u8], offsets: Range<i64>) -> Result<i64, TierError> {
+    let mut stored = Batches::new(stored).map_while(Result::ok).peekable();
+    let mut next = offsets.start;
+    while next < offsets.end && stored.peek().is_some() {
+        let (from, local) = (next, reader.read(next, CHUNK_BYTES, i64::MAX, true)?.bytes);
+        for (own, other) in Batches::new(&local).map_while(Result::ok).zip(stored.by_ref()) {
+            if (own.header.base_offset, own.header.crc) != (other.header.base_offset, other.header.crc) {
+                return Ok(next);
+            }
+            next = own.header.next_offset();
+        }
+        if next == from {
+            break;
+        }
+    }
+    Ok(next)
+}
+
+/// Returns whether every record of the log is older than `retention.ms`.
+fn has_expired(reader: &LogReader, policy: &Policy) -> Result<bool, TierError> {
+    if !policy.log.cleanup_delete || policy.log.retention_ms < 0 {
+        return Ok(false);
+    }
+    let sealed = reader.sealed_segments(reader.log_start_offset(), i64::MAX)?;
+    let newest_ms = sealed.iter().map(|segment| segment.newest_ms).chain(reader.newest_active_ms()?).max();
+    Ok(newest_ms.is_none_or(|newest_ms| policy.now_ms.saturating_sub(newest_ms) > policy.log.retention_ms))
+}

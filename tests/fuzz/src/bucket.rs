@@ -1,0 +1,173 @@
+//! The JSON objects in a bucket, and the file in which a data directory keeps its ownership tokens.
+
+#![allow(clippy::expect_used)]
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use milena_archive::{
+    bucket::{Bucket, DataDirectory, Ownership, Renewal, Standing, Token, TokenFile, TokenStore},
+    catalog::{Beginning, Catalog, CatalogTopic, Claim, Filter, History, read_summary},
+    layout::ObjectId,
+    manifest::{Manifest, Place, Segment},
+};
+use uuid::Uuid;
+
+use crate::files;
+
+/// Name of the restore point of time 0.
+const CATALOG: &str = "catalog/19700101T000000.000Z.json";
+
+/// Runs `read` on a bucket in memory that has one object.
+fn with_object<T>(name: &str, content: &[u8], read: impl AsyncFnOnce(Bucket) -> T) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    runtime.block_on(async {
+        let bucket = Bucket::in_memory();
+        bucket.put(name, Bytes::copy_from_slice(content)).await.expect("a write to memory");
+        read(bucket).await
+    })
+}
+
+/// Checks that a manifest round-trips, and that it can be changed.
+pub fn manifest(input: &[u8]) {
+    let Ok(mut manifest) = Manifest::decode(input) else { return };
+    assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(&manifest));
+    let place = Place { url: "s3://memory/origin".to_owned(), topic_id: Uuid::nil() };
+    Manifest::borrowed(&manifest, &place, manifest.end_at(5)).borrow_anew(&manifest, &place);
+    let _ = (manifest.bytes(), manifest.epoch_end(1), manifest.known_objects());
+    manifest.raise_start(5, 0);
+    manifest.cut(15, 0);
+}
+
+/// Checks that a history can be read at any restore point, extended and pruned.
+pub fn history(input: &[u8]) {
+    let Ok(mut history) = History::decode(input) else { return };
+    let contents = [0, 1, 2, u64::MAX].map(|sequence| history.at(sequence));
+    for (sequence, contents) in (3..).zip(&contents) {
+        let _ = history.record(sequence, contents.as_ref());
+    }
+    history.prune(&[2, 4]);
+    History::decode(&history.encode()).expect("a history that was written cannot be read");
+}
+
+/// Reads `owner.json` and a token file.
+pub fn ownership(input: &[u8]) {
+    acquire(input);
+}
+
+/// Returns whether the token file, which is the second part of the input, proves ownership of the `owner.json` in the first.
+pub fn acquire(input: &[u8]) -> bool {
+    let parts = files::split(input);
+    let [(_, owner), (_, file), ..] = parts.as_slice() else { return false };
+    let tokens = TokenFile::decode(file).map(|file| file.tokens).unwrap_or_default();
+    with_object("owner.json", owner, async |bucket| {
+        let ownership = Ownership::new(bucket, Box::new(SavedTokens(tokens)), Renewal::BeforeWrites);
+        ownership.acquire(None).await.is_ok() && ownership.renew().await.is_ok()
+    })
+}
+
+struct SavedTokens(Vec<Token>);
+
+impl TokenStore for SavedTokens {
+    fn load(&self) -> Vec<Token> {
+        self.0.clone()
+    }
+
+    fn save(&self, _: &[Token]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn share<'a>(&'a self, _: &'a [Token]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn standing(&self, _: Token, is_saved: bool) -> BoxFuture<'_, Standing> {
+        Box::pin(async move { if is_saved { Standing::Owner } else { Standing::Fenced(String::new()) } })
+    }
+}
+
+/// Reads the input as a restore point and as `cluster.json`.
+pub fn catalog(input: &[u8]) {
+    read_catalog(input);
+    read_claim(input);
+}
+
+/// Returns whether the input is a restore point from which a restore can be planned.
+pub fn read_catalog(input: &[u8]) -> bool {
+    with_object(CATALOG, input, async |bucket| {
+        let _ = read_summary(&bucket, 0).await;
+        let catalog = Catalog::read(&bucket, 0).await;
+        catalog.is_ok_and(|catalog| catalog.choose(Filter { topics: &[], excluded: &[] }).is_ok())
+    })
+}
+
+/// Returns whether the input is a valid `cluster.json`.
+pub fn read_claim(input: &[u8]) -> bool {
+    with_object("cluster.json", input, async |bucket| Claim::read(&bucket).await.is_ok())
+}
+
+fn sample_manifest() -> Manifest {
+    let mut manifest = Manifest::empty(0);
+    manifest.origins.push(Place { url: "s3://memory/origin".to_owned(), topic_id: Uuid::from_u128(7) });
+    for (start, origin, is_tail) in [(0, Some(0), false), (10, None, true)] {
+        let segment = Segment {
+            id: ObjectId { first_offset: start, leader_epoch: 1, random: 7, is_tail },
+            start,
+            end: start + 10,
+            bytes: 700,
+            index_bytes: 48,
+            producer_bytes: 10,
+            newest_ms: start,
+            copied_ms: start,
+            origin,
+        };
+        manifest.push(segment, &[(1, start)]);
+    }
+    manifest
+}
+
+/// Returns a manifest with a borrowed segment and one of its own.
+pub fn manifests() -> Vec<Vec<u8>> {
+    vec![sample_manifest().encode()]
+}
+
+/// Returns a history of 2 restore points.
+pub fn histories() -> Vec<Vec<u8>> {
+    let (mut history, mut manifest) = (History::default(), sample_manifest());
+    for sequence in [1, 2] {
+        history.record(sequence, Some(&manifest)).expect("a rising sequence");
+        manifest.raise_start(10, 0);
+    }
+    vec![history.encode()]
+}
+
+/// Returns an `owner.json` and a token file that has its token.
+pub fn ownership_files() -> Vec<Vec<u8>> {
+    let Token { series, sequence, nonce } = TOKEN;
+    let owner = format!(
+        r#"{{"format":1,"token":{{"series":"{series}","sequence":{sequence},"nonce":"{nonce}"}},"incarnation":null,"takenOver":false}}"#
+    );
+    let directory = DataDirectory { path: "/data".to_owned(), identity: (7, Some(std::time::UNIX_EPOCH)) };
+    let file = TokenFile { url: "s3://memory/prefix".to_owned(), directory, tokens: vec![TOKEN] };
+    vec![files::join([(b'o', owner.as_bytes()), (b't', &file.encode().expect("a valid time"))])]
+}
+
+const TOKEN: Token = Token { series: Uuid::from_u128(1), sequence: 3, nonce: Uuid::from_u128(2) };
+
+/// Returns a restore point and a `cluster.json`.
+pub fn catalogs() -> Vec<Vec<u8>> {
+    let topic = CatalogTopic { partitions: 2, tiered: true, ends: vec![0, 20], ..CatalogTopic::default() };
+    let catalog =
+        Catalog { sequence: Some(1), topics: [("orders".to_owned(), topic)].into(), ..Catalog::default() };
+    let topics = catalog.choose(Filter { topics: &[], excluded: &[] }).expect("all topics");
+    let beginning = Some(Beginning { topics, ..Beginning::default() });
+    let claim = Claim { incarnation: Some(TOKEN.series), beginning, ..Claim::default() };
+    with_object(CATALOG, &[], async |bucket| {
+        catalog.write(&bucket, 0).await.expect("a write to memory");
+        claim.write(&bucket, None).await.expect("a write to memory");
+        let mut seeds = Vec::new();
+        for name in [CATALOG, "cluster.json"] {
+            seeds.push(bucket.get(name).await.expect("an object that was written").0.to_vec());
+        }
+        seeds
+    })
+}

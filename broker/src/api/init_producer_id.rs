@@ -66,7 +66,8 @@ pub async fn handle(
         return response;
     }
     let id = init.id.clone();
-    if let Some(full) = ClientState::ALL.into_iter().find(|state| state.is_full())
+    if let Some(full) =
+        [ClientState::Producers, ClientState::Transactions].into_iter().find(|state| state.is_full())
         && coordinators.transactions.with(&id, |here, _, _| here.describe(&id).is_none()).await == Ok(true)
     {
         call.record_state_full(full);

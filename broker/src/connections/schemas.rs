@@ -56,7 +56,7 @@ pub async fn serve_schemas(listener: Listener, broker: Answering) {
         Arc::new(Port { broker, doors: Doors::default(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
     // Each may hold a head and a short body.
     let (places, most) =
-        (Places::default(), (memory::budgets().small_budget_bytes() >> 14).clamp(64, MAX_CONNECTIONS));
+        (Places::default(), (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS));
     loop {
         let connection = match listener.accept().await {
             Ok(connection) => connection,

@@ -186,7 +186,7 @@ async fn join_cluster(
                 warn!(
                     "{snapshot}. It is in sync nowhere until it has caught up, or its logs are found to be the longest"
                 );
-                dirs.distrust(snapshot.since).map_err(|error| error.to_string())?;
+                snapshot.renew_generation(&dirs).map_err(|error| error.to_string())?;
             }
             Err(error) => return Err(error.to_string()),
         }
@@ -236,7 +236,8 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
         }
         if let Some(snapshot) = state.outdated {
             // The API server was away when this broker started: the next start begins with another generation.
-            let noted = block_in_place(|| dirs.distrust(snapshot.since)).err().map(|error| error.to_string());
+            let noted =
+                block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));
             return;
         }

@@ -14,6 +14,7 @@ mod renewals;
 mod scene;
 mod schemas;
 mod snapshots;
+mod startup;
 mod strangers;
 mod usage;
 mod users;

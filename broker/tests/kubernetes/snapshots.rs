@@ -16,7 +16,10 @@ use milena_test_support::{
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::scene::{Scene, wait_for};
+use crate::{
+    scene::{Scene, wait_for},
+    startup::LoggedBroker,
+};
 
 const METRIC: &str = "milena_restored_from_snapshot";
 
@@ -64,6 +67,18 @@ struct Broker {
 }
 
 impl Broker {
+    /// Starts the broker as the leader of `orders`.
+    async fn start(scene: &Scene) -> Broker {
+        scene.make("orders", "demo", None).await;
+        let topic = scene.api::<KafkaTopic>().get("orders").await.unwrap().topic_id().unwrap();
+        let process = scene.start_process(free_ports(1));
+        let mut broker =
+            Broker { process, topic, epoch: 0, generation: String::new(), generations: BTreeSet::new() };
+        broker.registers(scene).await;
+        broker.leads(scene).await;
+        broker
+    }
+
     async fn registers(&mut self, scene: &Scene) {
         let lease = wait_for("it registers", async || {
             let lease = scene.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or(None)?;
@@ -102,13 +117,7 @@ impl Broker {
 async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
     let Some(assets) = control_plane::assets() else { return };
     let mut scene = Scene::new(&assets).await;
-    scene.make("orders", "demo", None).await;
-    let topic = scene.api::<KafkaTopic>().get("orders").await.unwrap().topic_id().unwrap();
-    let process = scene.start_process(free_ports(1));
-    let mut broker =
-        Broker { process, topic, epoch: 0, generation: String::new(), generations: BTreeSet::new() };
-    broker.registers(&scene).await;
-    broker.leads(&scene).await;
+    let mut broker = Broker::start(&scene).await;
     let lease = scene.api::<Lease>().get("demo-1").await.unwrap();
     let mut writers = lease.managed_fields().iter();
     let is_stamped = writers.any(|one| one.manager.as_deref() == Some("milena-broker") && one.time.is_some());
@@ -155,4 +164,69 @@ async fn data_from_a_snapshot_has_a_generation_that_no_state_names() {
     broker.registers(&scene).await;
     assert!(!broker.generations.contains(&broker.generation), "without a Lease: {}", broker.generation);
     assert!(latest(&broker.process).is_err() && broker.process.metric(METRIC) == 1);
+}
+
+/// Removes the witness, as a new pod does.
+fn remove_witness(data: &Path) {
+    let meta = fs::read_to_string(data.join("meta.properties")).unwrap();
+    let id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
+    fs::remove_file(format!("/dev/shm/milena-witness-{}", milena_storage::ids::decode(id).unwrap())).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
+    let Some(assets) = control_plane::assets() else { return };
+    let mut scene = Scene::new(&assets).await;
+    let mut broker = Broker::start(&scene).await;
+
+    let before = snapshot(&broker.process);
+    produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
+    broker.process.kill_change_restart(|data| {
+        // As if the snapshot had been taken after the mark last rose.
+        fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
+        mirror(before.path(), data);
+    });
+    broker.is_found_out(&scene, "rolled back to after the last renewal").await;
+
+    for in_new_pod in [false, true] {
+        scene.plane.stop_api_server();
+        let before = TempDir::new().unwrap();
+        broker.process.kill_change_restart(|data| mirror(data, before.path()));
+        wait_for("it leads without the API server", async || latest(&broker.process)).await;
+        produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
+        assert!(broker.process.terminate());
+        scene.plane.start_api_server().await;
+        broker.process.kill_change_restart(|data| {
+            mirror(before.path(), data);
+            if in_new_pod {
+                remove_witness(data);
+            }
+        });
+        broker.registers(&scene).await;
+        assert!(!broker.generations.contains(&broker.generation), "in a new pod: {in_new_pod}");
+        assert!(latest(&broker.process).is_err(), "it leads without its last record");
+        assert_eq!(broker.process.metric(METRIC), u64::from(!in_new_pod));
+        broker.leads(&scene).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_released_its_lease_replicates_only_after_taking_it_again() {
+    let Some(assets) = control_plane::assets() else { return };
+    let mut scene = Scene::new(&assets).await;
+    let mut broker = Broker::start(&scene).await;
+    let isr = format!("0.9f2c41d7-0,1.{}", broker.generation);
+    let state = format!("replicas=0,1 leader=0 leaderEpoch=9 partitionEpoch=9 isr={isr} elr=");
+    scene.write_states([(format!("{}/0", broker.topic), state)].into()).await;
+    wait_for("it follows", async || latest(&broker.process).err().ok_or("it leads")).await;
+    assert!(broker.process.terminate());
+
+    scene.plane.stop_api_server();
+    let restarted = LoggedBroker::spawn(&scene.plane.kubeconfig(), broker.process.data.path());
+    restarted.wait_for_log("must take its Lease").await;
+    assert!(!restarted.is_serving());
+    scene.plane.start_api_server().await;
+    restarted.wait_until_serving().await;
+    broker.registers(&scene).await;
+    assert!(broker.generations.contains(&broker.generation), "a clean stop keeps the generation");
 }

@@ -1,15 +1,21 @@
-//! Producer state and transaction state have budgets that refuse only new producers and transactional ids.
+//! Producer, transaction and group state have budgets that refuse only new producers, transactional ids and groups.
 
 use kafka_protocol::{
     ResponseError,
-    messages::{add_partitions_to_txn_request::AddPartitionsToTxnTopic, produce_request::*, *},
+    messages::{
+        add_partitions_to_txn_request::AddPartitionsToTxnTopic, offset_commit_request::*, produce_request::*,
+        *,
+    },
 };
 use milena_records::BatchBuilder;
 use milena_test_support::wire::{
     Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for,
 };
 
-use super::responses::text;
+use super::{
+    limit::{LIMIT_KIB, peak_kib},
+    responses::text,
+};
 
 /// An eighth of the limit in `start`.
 const BUDGET: u64 = 4 << 20;
@@ -42,9 +48,13 @@ fn wait_for_init(client: &mut Client, index: usize) -> InitProducerIdResponse {
 }
 
 fn add_partition(client: &mut Client, producer: &InitProducerIdResponse) -> i16 {
+    add_partition_as(client, transactional_id(0), producer)
+}
+
+fn add_partition_as(client: &mut Client, id: TransactionalId, producer: &InitProducerIdResponse) -> i16 {
     let topic = AddPartitionsToTxnTopic::default().with_name(name("t")).with_partitions(vec![0]);
     let request = AddPartitionsToTxnRequest::default()
-        .with_v3_and_below_transactional_id(transactional_id(0))
+        .with_v3_and_below_transactional_id(id)
         .with_v3_and_below_producer_id(producer.producer_id)
         .with_v3_and_below_producer_epoch(producer.producer_epoch)
         .with_v3_and_below_topics(vec![topic]);
@@ -127,4 +137,90 @@ fn new_producers_are_refused_and_known_ones_stay_deduplicated() {
         write(&mut client, PRODUCERS..PRODUCERS + 1, 0)[0].error_code,
         ResponseError::NotEnoughReplicas.code()
     );
+}
+
+/// Commits offsets with 4,000 bytes of metadata for 10 partitions, and returns the error code.
+fn commit(client: &mut Client, group: usize) -> i16 {
+    let partition = |index| {
+        let metadata = Some(text("m".repeat(4_000)));
+        OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_metadata(metadata)
+    };
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(name("t"))
+        .with_partitions((0..10).map(partition).collect());
+    let request = OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(vec![topic]);
+    client.ask(8, &request.with_generation_id_or_member_epoch(-1)).topics[0].partitions[0].error_code
+}
+
+fn group_id(index: usize) -> GroupId {
+    GroupId(text(format!("group-{index}")))
+}
+
+fn join(client: &mut Client, group: usize) -> i16 {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group_id(group))
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![name("t")]))
+        .with_topic_partitions(Some(Vec::new()));
+    client.ask(1, &request).error_code
+}
+
+#[test]
+fn new_groups_are_refused_and_existing_groups_go_on() {
+    let mut broker = start(&["--config", "offsets.topic.num.partitions=1"]);
+    let mut client = broker.connect();
+    create(&mut client, "t", 10);
+    until("the coordinator serves", || {
+        client.ask(3, &FindCoordinatorRequest::default().with_key(text("any")));
+        commit(&mut client, 0) == 0
+    });
+    let mut groups = 1;
+    while used(&broker, "group_state") < BUDGET {
+        assert_eq!(commit(&mut client, groups), 0);
+        groups += 1;
+        assert!(groups < 110, "offsets are not counted");
+    }
+    let refused = ResponseError::CoordinatorNotAvailable.code();
+    assert_eq!((commit(&mut client, groups), join(&mut client, groups)), (refused, refused));
+    assert_eq!(broker.metric("milena_memory_refusals_total{budget=\"group_state\"}"), 2);
+    let full = used(&broker, "group_state");
+    assert_eq!((commit(&mut client, 0), used(&broker, "group_state")), (0, full));
+    wait_for_init(&mut client, 0);
+
+    broker.kill_and_restart();
+    let mut client = broker.connect();
+    until("the groups are loaded", || used(&broker, "group_state") == full);
+    until("a member joins an existing group", || join(&mut client, 0) == 0);
+    assert!(used(&broker, "group_state") > full, "members are not counted");
+    client.ask(2, &DeleteGroupsRequest::default().with_groups_names(vec![group_id(1), group_id(2)]));
+    assert_eq!(commit(&mut client, groups), 0, "deleted groups free their memory");
+}
+
+/// An id with an open transaction takes several times the memory of an idle id.
+#[test]
+#[ignore = "takes minutes"]
+fn sixty_thousand_transactional_ids_stay_within_128_mib() {
+    for opens_transaction in [false, true] {
+        let broker = &Process::start(&["--memory-limit", "128Mi"]);
+        let mut client = broker.connect();
+        create(&mut client, "t", 1);
+        wait_for_init(&mut client, 0);
+        let mut accepted = 0;
+        for index in 0..60_000 {
+            let id = TransactionalId(text(format!("application-{index}")));
+            let request = InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+            let producer = client.ask(4, &request.with_transaction_timeout_ms(600_000));
+            if producer.error_code != 0 {
+                assert_eq!(producer.error_code, ResponseError::CoordinatorNotAvailable.code());
+                continue;
+            }
+            accepted += 1;
+            if opens_transaction {
+                assert_eq!(add_partition_as(&mut client, id, &producer), 0);
+            }
+        }
+        println!("{accepted} ids accepted, {} KiB at most", peak_kib(broker));
+        assert!(accepted > 5_000 && peak_kib(broker) < LIMIT_KIB / 2);
+    }
 }

@@ -191,7 +191,11 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
     };
     let groups = &broker.coordinators.groups;
     match groups
-        .ask(group, |shard, token, now_ms, effects| shard.commit(request, token, now_ms, effects))
+        .ask(group, |shard, token, now_ms, effects| {
+            // A restored group is existing state, which the memory budget never refuses.
+            shard.refuse_new_groups(false);
+            shard.commit(request, token, now_ms, effects);
+        })
         .await
     {
         Ok(Response::Commit(Ok(topics))) => {

@@ -4,7 +4,10 @@ mod members;
 mod registrar;
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -59,6 +62,11 @@ pub struct Follower {
     pub reporter: Reporter,
     /// What the start found, until the Lease has shown that it is no snapshot: the API server was away then.
     pub unchecked: Option<Found>,
+    /// Whether replicated partitions must wait until this process holds the Lease. Without a witness, only the Lease can tell
+    /// a later start that this process has acknowledged records (rule 3).
+    pub needs_lease: bool,
+    /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
+    pub needs_users: Arc<AtomicBool>,
     /// Told once the first picture is shown.
     pub first: Option<oneshot::Sender<()>>,
 }
@@ -75,7 +83,8 @@ impl Follower {
         let begun = Instant::now();
         let (restored, life) = (registered.clone(), registered.clone());
         let (mut members, mut registrar) = (Members::new(place.clone()), Registrar::new(writer, &place));
-        let mut changes = watches::changes(&client, &place, restored).ready_chunks(BATCH);
+        let mut changes =
+            watches::changes(&client, &place, restored, self.needs_users.clone()).ready_chunks(BATCH);
         let mut seen: Option<Arc<ClusterImage>> = None;
         let (mut patient, mut registering, mut restores) = (true, true, 0);
         let behind = self.memory.behind();
@@ -103,7 +112,7 @@ impl Follower {
                 _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
                 () = sleep_until((begun + FIRST_PICTURE_TIMEOUT).into()), if patient => {
                     patient = false;
-                    self.go_by_memory();
+                    self.go_by_memory(place.broker);
                 }
                 changed = registered.changed(), if registering => {
                     let epoch = registered.borrow_and_update().epoch;
@@ -137,6 +146,10 @@ impl Follower {
                 let shown = block_in_place(|| self.memory.remember(&image));
                 self.reporter.compared(self.memory.older(), restores);
                 self.reporter.forget_deletions(|topic, uid| self.picture.is_leaving(topic, uid));
+                self.needs_lease &= epoch.is_none();
+                if self.waits_for_lease(&shown, place.broker) {
+                    continue;
+                }
                 self.show(shown);
                 seen = Some(image);
             }
@@ -147,12 +160,23 @@ impl Follower {
         }
     }
 
+    /// Returns whether the broker must not act on the image yet. A partition with one replica has no other copy to protect.
+    fn waits_for_lease(&self, image: &ClusterImage, broker: i32) -> bool {
+        let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+        self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))
+    }
+
     /// Goes by what is remembered, if nothing was seen yet and there is something.
-    fn go_by_memory(&mut self) {
+    fn go_by_memory(&mut self, broker: i32) {
         if self.first.is_none() {
             return;
         }
         match self.memory.resume() {
+            Some(image) if self.waits_for_lease(&image, broker) => {
+                warn!(
+                    "waiting for the API server: this broker must take its Lease before it replicates again"
+                )
+            }
             Some(image) => {
                 warn!(
                     topics = image.topics.len(),
@@ -161,9 +185,8 @@ impl Follower {
                 let with_users = |known: &KnownUsers| Arc::new(known.add_to(&image));
                 self.show(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
             }
-            None => {
-                warn!("waiting for the API server: this broker cannot go by what it knew before it stopped")
-            }
+            // The watches warn if the API server is down or keeps refusing them.
+            None => info!("waiting for the API server: this broker has no usable cached metadata"),
         }
     }
 

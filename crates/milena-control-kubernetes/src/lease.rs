@@ -33,8 +33,10 @@ use uuid::Uuid;
 
 use super::{
     AGENT, MANAGER,
+    forbidden::Forbidden,
     outage::{Outage, causes},
     place::Place,
+    refusal,
 };
 use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, next_epoch};
 use snapshots::{Found, Snapshot, marked};
@@ -220,6 +222,7 @@ struct Keeper {
     /// A Lease of a process that took this life's place, and when it was first seen like that.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
+    forbidden: Forbidden,
     /// The highest resourceVersion of the Lease, and how often a lower one came after it.
     version: u64,
     restores: u32,
@@ -246,6 +249,7 @@ impl Keeper {
             patience: Patience::new(ATTEMPT),
             rival: None,
             outage: Outage::default(),
+            forbidden: Forbidden::default(),
             version: 0,
             restores: 0,
         }
@@ -291,12 +295,21 @@ impl Keeper {
         let outdated = if let Err(Failure::Outdated(snapshot)) = done { Some(snapshot) } else { None };
         match done {
             Ok(()) => {
+                self.forbidden.clear();
                 if let Some(outage) = self.outage.ends() {
                     info!(?outage, "the Lease is renewed again");
                 }
             }
             Err(failure @ (Failure::BackInTime | Failure::Outdated(_))) => {
                 error!(lease = self.life.place.pod, "{failure}")
+            }
+            Err(Failure::Api(kube::Error::Api(status)))
+                if status.code == 403 && !self.forbidden.persists(Instant::now()) =>
+            {
+                tracing::debug!(
+                    error = status.message,
+                    "writing the Lease is forbidden; waiting for the Role"
+                );
             }
             Err(failure) if !self.outage.begins() => {
                 tracing::debug!(%failure, "the Lease still cannot be renewed")
@@ -422,6 +435,7 @@ impl Keeper {
         let epoch = epoch(&lease);
         if self.held.is_none() && self.states.borrow().epoch != Some(epoch) {
             info!(lease = self.life.place.pod, broker_epoch = epoch, generation = %self.life.generation, "registered");
+            self.dirs.iter().for_each(|dir| dir.start_witness(false));
         }
         self.remembered = epoch;
         self.rival = None;
@@ -432,13 +446,36 @@ impl Keeper {
     /// Gives the Lease back, if it is this life's.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        let lease = marked(self.life.released(held, self.remembered, Timestamp::now()), &self.dirs);
-        let parameters = parameters();
-        let replaced = self.leases.replace(&self.life.place.pod, &parameters, &lease);
-        match timeout(ATTEMPT, replaced).await {
-            Ok(Ok(_)) => info!(lease = self.life.place.pod, "the Lease is given back"),
-            Ok(Err(error)) => warn!(%error, "the Lease could not be given back; it expires"),
+        // A witness lets a broker replicate without taking the Lease, so it must not outlive the release (rule 3).
+        if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
+            return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
+        }
+        match timeout(ATTEMPT, self.write_release(held)).await {
+            Ok(Ok(())) => info!(lease = self.life.place.pod, "the Lease is given back"),
+            Ok(Err(error)) => {
+                warn!(%error, "the Lease could not be given back; it expires");
+                if !matches!(refusal::Failure::from(error), refusal::Failure::Unknown(_)) {
+                    // The Lease is certainly still held.
+                    self.dirs.iter().for_each(|dir| dir.start_witness(false));
+                }
+            }
             Err(_) => warn!("the Lease could not be given back, the API server does not answer; it expires"),
+        }
+    }
+
+    /// Writes the released Lease, and retries if the operator has annotated it meanwhile.
+    async fn write_release(&self, mut held: Lease) -> kube::Result<()> {
+        loop {
+            let lease = marked(self.life.released(held, self.remembered, Timestamp::now()), &self.dirs);
+            match self.leases.replace(&self.life.place.pod, &parameters(), &lease).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => {
+                    held = self.leases.get(&self.life.place.pod).await?;
+                    if self.life.holder(&held) != Holder::Me {
+                        return Err(kube::Error::Api(status));
+                    }
+                }
+                result => return result.map(drop),
+            }
         }
     }
 }

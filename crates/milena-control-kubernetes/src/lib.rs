@@ -8,6 +8,7 @@ mod catch_up;
 mod copy;
 mod elections;
 mod follow;
+mod forbidden;
 mod index;
 mod isr;
 mod keys;
@@ -181,6 +182,10 @@ impl Kubernetes {
         if let Some(snapshot) = left.as_ref().and_then(|left| found.judge(left.as_ref(), Timestamp::now())) {
             return Err(StartError::Outdated(snapshot));
         }
+        if found.is_witnessed() {
+            dirs.opened().iter().for_each(|dir| dir.start_witness(true));
+        }
+        let needs_lease = found.has_past() && !found.is_witnessed();
         let unchecked = (left.is_none() && found.has_past()).then_some(found);
         let key = keys::of_this_life(dirs, left.is_some())?;
         let endpoint = Endpoint { port: internal_port, key: key.public() };
@@ -213,6 +218,7 @@ impl Kubernetes {
         }
         let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let plans = KnownPlans::remembered(main.path());
+        let needs_users = Arc::new(AtomicBool::new(false));
         let follower = Follower {
             picture,
             memory,
@@ -222,13 +228,15 @@ impl Kubernetes {
             versions,
             reporter,
             unchecked,
+            needs_lease,
+            needs_users: needs_users.clone(),
             first: Some(first),
         };
         tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());
         let wanted = listeners.wanted();
-        tasks.spawn(listeners.start(&client, &place, &registration.state()).await);
+        tasks.spawn(listeners.start(&client, &place, &registration.state(), needs_users).await);
         Ok(Kubernetes {
             client: api_client,
             namespace,

@@ -4,7 +4,7 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -63,10 +63,12 @@ impl Listeners {
         client: &Client,
         place: &Place,
         registered: &watch::Receiver<Registered>,
+        needed: Arc<AtomicBool>,
     ) -> impl Future<Output = ()> + Send + use<> {
         let name = names::listeners_secret(&place.cluster);
         let config = Config::default().fields(&format!("metadata.name={name}"));
-        let mut changes = watch_objects::<Secret>(client, &place.namespace, config, registered).boxed();
+        let mut changes =
+            watch_objects::<Secret>(client, &place.namespace, config, registered, Some(needed)).boxed();
         let first = async {
             while let Some(change) = changes.next().await {
                 let is_answer = !matches!(change, ObjectChange::Applied(_));

@@ -5,6 +5,10 @@ mod leases;
 use std::{
     collections::{HashSet, VecDeque},
     fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -28,6 +32,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     catch_up::version_of,
+    forbidden::Forbidden,
     lease::Registered,
     outage::{Outage, causes},
     place::Place,
@@ -86,6 +91,7 @@ pub fn changes(
     client: &Client,
     place: &Place,
     registered: tokio::sync::watch::Receiver<Registered>,
+    needs_users: Arc<AtomicBool>,
 ) -> impl Stream<Item = Change> + Send + Unpin + use<> {
     let of_cluster = Config::default().fields(&format!("spec.cluster={}", place.cluster));
     let itself = Config::default().fields(&format!("metadata.name={}", place.cluster));
@@ -94,19 +100,28 @@ pub fn changes(
     let namespace = place.namespace.as_str();
     let credentials = names::credentials_secret(&place.cluster);
     let credentials = Config::default().fields(&format!("metadata.name={credentials}"));
+    let optional = Some(needs_users.clone());
     let streams: [BoxStream<'static, Change>; 6] = [
-        watch_objects(client, namespace, itself, &registered)
-            .inspect(move |change| noting.note_cluster(change))
+        watch_objects(client, namespace, itself, &registered, None)
+            .inspect(move |change: &ObjectChange<KafkaCluster>| {
+                noting.note_cluster(change);
+                if let ObjectChange::Applied(cluster) = change {
+                    let needed = cluster.spec.listeners.is_some() || cluster.spec.authorization.is_some();
+                    needs_users.store(needed, Ordering::Relaxed);
+                }
+            })
             .map(Change::Cluster)
             .boxed(),
-        watch_again_and_again(client, &registered, Box::new(move || leases.events()))
+        watch_again_and_again(client, &registered, None, Box::new(move || leases.events()))
             .map(Change::Lease)
             .boxed(),
-        watch_objects(client, namespace, of_cluster, &registered).map(Change::Partitions).boxed(),
+        watch_objects(client, namespace, of_cluster, &registered, None).map(Change::Partitions).boxed(),
         // Whatever they ask for, they belong to the cluster that their status names.
-        watch_objects(client, namespace, Config::default(), &registered).map(Change::Topic).boxed(),
-        watch_objects(client, namespace, Config::default(), &registered).map(Change::User).boxed(),
-        watch_objects(client, namespace, credentials, &registered).map(Change::Credentials).boxed(),
+        watch_objects(client, namespace, Config::default(), &registered, None).map(Change::Topic).boxed(),
+        watch_objects(client, namespace, Config::default(), &registered, optional.clone())
+            .map(Change::User)
+            .boxed(),
+        watch_objects(client, namespace, credentials, &registered, optional).map(Change::Credentials).boxed(),
     ];
     stream::select_all(streams)
 }
@@ -114,11 +129,14 @@ pub fn changes(
 /// One watch. It begins with a list that is read past every cache, as kube does by default: rules 3 and 13 count on it.
 /// An object that does not fit its type is left out, and hides no other. One that went with the definition of its kind stays as
 /// it was: nobody has deleted it.
+///
+/// `needed` is set for kinds that the Role grants only if the cluster needs them. While it is false, a 403 is expected.
 pub fn watch_objects<K>(
     client: &Client,
     namespace: &str,
     config: Config,
     registered: &tokio::sync::watch::Receiver<Registered>,
+    needed: Option<Arc<AtomicBool>>,
 ) -> impl Stream<Item = ObjectChange<K>> + Send + use<K>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
@@ -130,7 +148,7 @@ where
         + 'static,
 {
     let api: Api<Guarded<K>> = Api::namespaced(client.clone(), namespace);
-    watch_again_and_again(client, registered, Box::new(move || events(&api, config.clone())))
+    watch_again_and_again(client, registered, needed, Box::new(move || events(&api, config.clone())))
 }
 
 /// A list, and what changes after it.
@@ -144,6 +162,7 @@ where
 fn watch_again_and_again<K>(
     client: &Client,
     registered: &tokio::sync::watch::Receiver<Registered>,
+    needed: Option<Arc<AtomicBool>>,
     begin: Box<dyn Fn() -> Events<K> + Send>,
 ) -> impl Stream<Item = ObjectChange<K>> + Send + use<K>
 where
@@ -164,7 +183,7 @@ where
     let watch = Watch {
         client: client.clone(),
         events: watches.flatten().boxed(),
-        objects: Objects::new(),
+        objects: Objects { needed, ..Objects::new() },
         seen: VecDeque::new(),
     };
     stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) })
@@ -223,6 +242,9 @@ struct Objects<K> {
     /// The definition has ended: what the next list lacks went with it.
     undefined: bool,
     outage: Outage,
+    forbidden: Forbidden,
+    /// Whether the cluster needs this kind; None if it always does.
+    needed: Option<Arc<AtomicBool>>,
     kind: std::marker::PhantomData<fn() -> K>,
 }
 
@@ -236,6 +258,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
             doubted_until: None,
             undefined: false,
             outage: Outage::default(),
+            forbidden: Forbidden::default(),
+            needed: None,
             kind: std::marker::PhantomData,
         }
     }
@@ -246,10 +270,11 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
             Err(error) => return self.broke(&error),
         };
         // The start of a list is no answer of the API server yet.
-        if !matches!(event, Event::Init)
-            && let Some(outage) = self.outage.ends()
-        {
-            info!(kind = %K::kind(&()), ?outage, "the watch works again");
+        if !matches!(event, Event::Init) {
+            self.forbidden.clear();
+            if let Some(outage) = self.outage.ends() {
+                info!(kind = %K::kind(&()), ?outage, "the watch works again");
+            }
         }
         // A list is sorted by name, so its versions count only when it is complete.
         let reached = match &event {
@@ -325,13 +350,30 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
     fn broke(&mut self, error: &watcher::Error) -> Vec<ObjectChange<K>> {
         let is_refused = is_refused(error);
         self.undefined |= K::group(&()) == GROUP && is_undefined(error);
+        let is_forbidden = code(error) == Some(403);
         let error = causes(error);
-        if self.outage.begins() {
+        if is_forbidden {
+            self.report_forbidden(&error);
+        } else if self.outage.begins() {
             warn!(kind = %K::kind(&()), error, "a watch broke; what is known stays as it is");
         } else {
             debug!(kind = %K::kind(&()), error, "the watch is still broken");
         }
         vec![if is_refused { ObjectChange::Refused } else { ObjectChange::Broken }]
+    }
+
+    /// Warns once if a kind that the cluster needs stays forbidden.
+    fn report_forbidden(&mut self, error: &str) {
+        if self.needed.as_ref().is_some_and(|needed| !needed.load(Ordering::Relaxed)) {
+            self.forbidden.clear();
+            self.outage.ends();
+        } else if self.forbidden.persists(Instant::now()) && self.outage.begins() {
+            return warn!(
+                kind = %K::kind(&()), error,
+                "the API server forbids this watch (403); check the brokers' Role and RoleBinding, and the operator's log"
+            );
+        }
+        debug!(kind = %K::kind(&()), error, "the watch is forbidden");
     }
 }
 

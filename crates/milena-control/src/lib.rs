@@ -127,8 +127,12 @@ pub trait ControlPlane: Send + Sync {
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()>;
 
     /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a former leader
-    /// are ignored, so a change counts only once the image shows it.
-    fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>>;
+    /// are ignored, so a change counts only once the image shows it. The default refuses, so no segment is uploaded and none
+    /// leaves the disks.
+    fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
+        let message = "This control plane cannot record which partitions have records in the bucket.";
+        Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
+    }
 
     /// Asks for elections in a topic: held where they are possible, in the leader epochs that they name.
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>>;

@@ -26,6 +26,7 @@ mod coordinator;
 mod effects;
 mod error;
 pub mod log;
+mod memory;
 pub mod offsets;
 mod partition;
 pub mod share;

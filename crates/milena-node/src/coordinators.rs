@@ -39,7 +39,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{node::Node, peers::Peers};
+use crate::{memory::ClientState, node::Node, peers::Peers};
 
 pub use behind::answer_on_lag;
 pub use follow::follow;
@@ -151,7 +151,29 @@ impl<M: HostedMachine> Shards<M> {
         key: &str,
         action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T,
     ) -> Result<T, M::Error> {
-        Ok(self.shard(self.index(key).ok_or(Unavailable::Elsewhere)?).await?.act(action)?)
+        let shard = self.shard(self.index(key).ok_or(Unavailable::Elsewhere)?).await?;
+        Ok(self.act_within_budget(&shard, action)?)
+    }
+
+    /// Runs a request, and logs and counts it if it is refused because group state has used up its budget.
+    fn act_within_budget<T>(
+        &self,
+        shard: &Shard<M>,
+        action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T,
+    ) -> Result<T, Unavailable> {
+        let (result, refused) = shard.act(|machine, now_ms, effects| {
+            machine.within_budget(|machine| action(machine, now_ms, effects))
+        })?;
+        if let Some(group) = refused {
+            let (state, client) = (ClientState::Groups, format!("group {group:.200}"));
+            self.peers.node.metrics.memory.record_refusal(
+                state.name(),
+                M::SUBJECT,
+                client,
+                state.explain_refusal(),
+            );
+        }
+        Ok(result)
     }
 
     /// Asks for something that has to be written, and that is answered when it is.
@@ -180,7 +202,7 @@ impl<M: HostedMachine> Shards<M> {
             return Err(Unavailable::NotAvailable.into());
         }
         let (token, answer) = oneshot::channel();
-        shard.act(|machine, now_ms, effects| action(machine, token, now_ms, effects))?;
+        self.act_within_budget(&shard, |machine, now_ms, effects| action(machine, token, now_ms, effects))?;
         answer.await.map_err(|_| Unavailable::Elsewhere.into())
     }
 

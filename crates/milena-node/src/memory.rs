@@ -1,5 +1,5 @@
-//! How a broker divides a memory limit. Its buffers fit the limit together. Requests in progress, parse trees and the state of
-//! clients have ceilings of their own, far above their usual size. Without a limit the settings alone count.
+//! How a broker divides a memory limit. Buffers get up to 10/16 of it. Requests in progress, unread responses of the other
+//! listeners and client state share 5/16. The rest is for the program and its partitions. Without a limit the settings alone count.
 
 mod pool;
 mod state;
@@ -10,7 +10,7 @@ use milena_config::BrokerConfig;
 use milena_records::BatchMemory;
 
 pub use pool::{MemoryError, MemoryPool, Reservation};
-pub use state::{ClientState, TransactionMemory};
+pub use state::{ClientState, StateMemory};
 
 /// The metric label of [`Budgets::request_pool`].
 pub const REQUEST_BUDGET: &str = "requests";
@@ -18,19 +18,21 @@ pub const REQUEST_BUDGET: &str = "requests";
 /// A lower limit is divided as if it were this one.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
 
-// Each budget is the limit divided by its number. What they leave is for the program, partitions, groups and the page cache.
+// Each budget is the limit divided by its number. What they leave is for the program, partitions and the page cache.
 /// Requests that are read or answered.
 const REQUESTS: usize = 4;
 /// The decompressed records of one batch; a conversion holds three copies.
 const ONE_BATCH: usize = 16;
 /// Answers that wait for their clients.
-const ANSWERS: usize = 16;
+const ANSWERS: usize = 32;
 /// The cleaner's keys.
-const CLEANER: usize = 16;
+const CLEANER: usize = 32;
 /// One export of the page, which is in memory twice.
 const PAGE: usize = 32;
-/// Each of: fetch sessions, logins, nodes of ZooKeeper clients, and the kernel's buffers in either direction.
-const SMALL_BUDGET: usize = 32;
+/// The kernel's socket buffers, in each direction.
+const SOCKET_BUFFERS: usize = 64;
+/// Each of: fetch sessions, logins, nodes of ZooKeeper clients.
+const SMALL_BUDGET: usize = 128;
 /// Records in memory of one answer to a consumer or a follower.
 const ONE_ANSWER: usize = 128;
 /// What a thread holds of a compressed batch without waiting for others.
@@ -41,8 +43,12 @@ const ONE_REQUEST: usize = 4;
 const ONE_DOCUMENT: usize = 8;
 /// One response of the schema registry, the web console or the ZooKeeper listener.
 const ONE_SIDE_RESPONSE: usize = 16;
-/// Each of: producer state, transaction state.
+/// Each of: producer state, transaction state, group state.
 const CLIENT_STATE: usize = 8;
+/// All client state together.
+const ALL_CLIENT_STATE: usize = 4;
+/// What large requests can still reserve when client state is full.
+const BESIDE_CLIENT_STATE: usize = 16;
 
 /// Memory that limits single requests if neither a limit nor the machine's memory is lower.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
@@ -139,12 +145,22 @@ impl Budgets {
         self.limit.map(|limit| limit / CLIENT_STATE)
     }
 
+    /// Returns the budget of all kinds of [`ClientState`] together, in bytes.
+    fn total_state_bytes(self) -> usize {
+        self.share(ALL_CLIENT_STATE)
+    }
+
+    /// Returns the budget that client state and all pools share, in bytes.
+    fn shared_bytes(self) -> usize {
+        self.total_state_bytes().saturating_add(self.share(BESIDE_CLIENT_STATE))
+    }
+
     /// The settings, each lowered to its share. Clients are still shown what was set.
     pub fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
         for (setting, divisor) in [
             (&mut config.queued_request_bytes, REQUESTS),
             (&mut config.queued_response_bytes, ANSWERS),
-            (&mut config.queued_unsent_bytes, SMALL_BUDGET),
+            (&mut config.queued_unsent_bytes, SOCKET_BUFFERS),
             (&mut config.cleaner_dedupe_bytes, CLEANER),
             (&mut config.cleaner_io_bytes, ONE_ANSWER),
             (&mut config.replica_response_bytes, ONE_ANSWER),
@@ -179,7 +195,7 @@ impl Budgets {
     /// The receive buffer of a new connection, where `open` are open; none where the kernel may choose. Control groups of
     /// version 2 count these buffers, which are full while producers wait for memory.
     pub fn receive_buffer_bytes(self, open: usize) -> Option<usize> {
-        let part = self.share(SMALL_BUDGET) / open.max(1);
+        let part = self.share(SOCKET_BUFFERS) / open.max(1);
         (part < USUAL_RECEIVE_BUFFER).then(|| part.max(LEAST_RECEIVE_BUFFER))
     }
 
@@ -197,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_buffers_fit_the_limit_together() {
+    fn all_budgets_fit_the_limit_together() {
         let huge = [
             "queued.max.request.bytes",
             "milena.queued.max.response.bytes",
@@ -214,9 +230,11 @@ mod tests {
                 + config.cleaner_io_bytes
                 + config.fetch_session_partitions * SESSION_PARTITION_BYTES
                 + 3 * batches.turns * batches.largest_bytes
-                + 3 * budgets.small_budget_bytes()
+                + budgets.share(SOCKET_BUFFERS)
+                + 2 * budgets.small_budget_bytes()
+                + budgets.shared_bytes()
                 + 2 * budgets.page_bytes();
-            assert!(batches.turns > 0 && all + (24 << 20) <= limit, "{all} of {limit}");
+            assert!(batches.turns > 0 && all + limit / 16 <= limit, "{all} of {limit}");
         }
     }
 
@@ -230,6 +248,6 @@ mod tests {
     #[test]
     fn the_more_connections_the_smaller_their_buffers() {
         let buffer = |open| Budgets::within(1 << 30).receive_buffer_bytes(open);
-        assert_eq!([buffer(1), buffer(32), buffer(5000)], [None, Some(1 << 20), Some(64 << 10)]);
+        assert_eq!([buffer(1), buffer(16), buffer(5000)], [None, Some(1 << 20), Some(64 << 10)]);
     }
 }

@@ -19,6 +19,7 @@ mod properties;
 mod short_logs;
 mod soft_deleted;
 mod sync_failed;
+mod witness;
 
 pub(crate) use disk::Disk;
 pub(crate) use parent_dir::ParentDir;
@@ -30,6 +31,7 @@ pub use log_dirs::{LogDirs, SnapshotRestore};
 pub use log_mark::{LastIncarnation, VolumeContinuity};
 pub use partitions::{PartitionDir, TopicPartition};
 pub use soft_deleted::CheckpointedOffsets;
+pub use witness::WitnessCheck;
 
 use std::{
     io,
@@ -48,6 +50,7 @@ use generation::{DirAtStartup, GenerationFile};
 use lock::DirLock;
 use log_mark::LogMark;
 use meta::Meta;
+use witness::Witness;
 
 /// The broker that a data directory must belong to.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +71,7 @@ pub struct LogDir {
     /// Broker epoch in which the directory was last used before this startup, or 0 if unknown.
     last_epoch: i32,
     mark: LogMark,
+    witness: Arc<Witness>,
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
@@ -164,12 +168,14 @@ impl LockedDir {
             checkpoints.forget_high_watermarks()?;
         }
         let (boot, reopened) = (Mutex::new(boot), Mutex::default());
+        let witness = Arc::new(Witness::new(&path, meta.directory_id));
         Ok(LogDir {
             path,
             meta,
             boot,
             last_epoch,
             mark,
+            witness,
             ignores_case,
             mode,
             checkpoints,

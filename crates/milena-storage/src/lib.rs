@@ -51,7 +51,7 @@ pub use deprecated::{Bounds, LastLife, PutBack};
 pub use dir::VolumeContinuity as Whereabouts;
 pub use dir::{
     CheckpointedOffsets, Generation, LastIncarnation, LogDir, LogDirs, Owner, PartitionDir, SnapshotRestore,
-    Space, TopicPartition, VolumeContinuity, node_id,
+    Space, TopicPartition, VolumeContinuity, WitnessCheck, node_id,
 };
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;

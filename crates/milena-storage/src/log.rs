@@ -67,6 +67,15 @@ pub struct Log {
     busy_at_ms: i64,
 }
 
+impl Drop for Log {
+    fn drop(&mut self) {
+        // Readers may keep `shared` while a new log takes this name.
+        if let Some(home) = self.shared.home() {
+            home.release_witness();
+        }
+    }
+}
+
 impl Log {
     /// Returns a reader for this log. Readers are cheap to clone.
     pub fn reader(&self) -> LogReader {

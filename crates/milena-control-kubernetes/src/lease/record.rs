@@ -169,7 +169,12 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
 
 /// Whether a Lease says that its process is gone: it was given back, or the operator believes so (rule 7).
 pub fn says_gone(lease: &Lease) -> bool {
-    lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none()) || is_believed_dead(lease)
+    is_released(lease) || is_believed_dead(lease)
+}
+
+/// Returns whether the last holder released the Lease when it stopped.
+pub fn is_released(lease: &Lease) -> bool {
+    lease.spec.as_ref().is_none_or(|spec| spec.holder_identity.is_none())
 }
 
 /// Returns the bucket ownership tokens in a Lease.

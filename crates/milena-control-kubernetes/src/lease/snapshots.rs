@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc};
 
 use k8s_openapi::{api::coordination::v1::Lease, jiff::Timestamp};
 use milena_crds::{names, partition::Generation};
-use milena_storage::{LastLife, LogDir, LogDirs, PutBack, Whereabouts};
+use milena_storage::{LastLife, LogDir, LogDirs, PutBack, StorageError, Whereabouts, WitnessCheck};
 
-use super::record::{epoch, later_life};
+use super::record::{epoch, is_released, later_life};
 
 /// Annotation of a broker's Lease: the broker epoch, the mark that its data directories have, and the uid of the Lease.
 const MARK: &str = "milena.dev/log-mark";
@@ -20,6 +20,7 @@ pub struct Found {
     generation: Generation,
     /// The generation is a new one already, because of a [`Snapshot`].
     is_distrusted: bool,
+    witness: WitnessCheck,
 }
 
 /// Data that must not go on in its generation.
@@ -27,19 +28,46 @@ pub struct Found {
 pub struct Snapshot {
     /// What is known of the lives since.
     pub since: PutBack,
-    /// The Lease shows that the data is older than the broker's last; else nothing shows that it is not.
-    is_older: bool,
+    evidence: Evidence,
+}
+
+/// Why data needs a new generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Evidence {
+    /// The Lease or the witness shows that the broker wrote newer data.
+    Older,
+    /// No Lease shows that the data is the newest.
+    Unconfirmed,
+    /// The data matches the Lease, but the Lease was not released and the witness is gone, as after a kill in another pod.
+    Unwitnessed,
+}
+
+impl Snapshot {
+    /// Makes the next start use a generation that no partition state names.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn renew_generation(&self, dirs: &LogDirs) -> Result<(), StorageError> {
+        match self.evidence {
+            Evidence::Older | Evidence::Unconfirmed => dirs.distrust(self.since),
+            Evidence::Unwitnessed => dirs.raise_generation(),
+        }
+    }
 }
 
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let epoch = self.since.epoch;
-        match self.is_older {
-            true => write!(
+        match self.evidence {
+            Evidence::Older => write!(
                 f,
                 "the data was put back from a snapshot or copy: it is older than what broker epoch {epoch} wrote"
             ),
-            false => write!(
+            Evidence::Unwitnessed => write!(
+                f,
+                "the data may be incomplete: broker epoch {epoch} did not release its Lease and left no witness file in this pod"
+            ),
+            Evidence::Unconfirmed => write!(
                 f,
                 "the data may have been put back from a snapshot or copy: no Lease shows that it is the newest"
             ),
@@ -84,7 +112,18 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 impl Found {
     /// In these directories, which have that generation.
     pub fn new(dirs: &LogDirs, generation: Generation) -> Found {
-        Found { last: dirs.last_life(), generation, is_distrusted: dirs.were_put_back() }
+        let last = dirs.last_life();
+        let witness = match dirs.check_witnesses() {
+            // The process of an earlier release kept no witness, and an upgrade must not take a killed broker out of the ISR.
+            WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
+            witness => witness,
+        };
+        Found { last, generation, is_distrusted: dirs.were_put_back(), witness }
+    }
+
+    /// Returns whether the witness shows that the data is complete.
+    pub fn is_witnessed(&self) -> bool {
+        self.has_past() && self.witness == WitnessCheck::Complete
     }
 
     /// Whether a broker was registered with this data before.
@@ -115,13 +154,29 @@ impl Found {
             // It may be of the last second, of which the Lease had not heard.
             Whereabouts::Copied => !vouches || !clean,
         };
-        if !self.has_past() || !(is_older || (is_doubtful && !self.is_distrusted)) {
-            return None;
-        }
         let named =
-            own.filter(|_| is_older || vouches).and_then(|lease| annotation(lease, names::LOG_GENERATION));
-        let named = named.and_then(|text| text.parse::<Generation>().ok());
-        let unclean_starts = match named.filter(|named| named.disk == self.generation.disk) {
+            own.and_then(|lease| annotation(lease, names::LOG_GENERATION)?.parse::<Generation>().ok());
+        let named = named.filter(|named| named.disk == self.generation.disk);
+        let is_current = own.is_some() && is_of_last_life;
+        // No partition state names a generation that is higher than the last one that was registered.
+        let is_renewed =
+            is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
+        // The Lease lags behind the last appends, and knows nothing of a process that never reached the API server. Only a
+        // released Lease rules out both, because no broker replicates after a release until it has taken the Lease again.
+        let is_unwitnessed = self.witness != WitnessCheck::Complete
+            && !is_renewed
+            && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
+        let evidence = match () {
+            () if !self.has_past() => return None,
+            () if is_older => Evidence::Older,
+            () if self.is_distrusted => return None,
+            () if self.witness == WitnessCheck::RolledBack && !is_renewed => Evidence::Older,
+            () if is_doubtful => Evidence::Unconfirmed,
+            () if !is_unwitnessed => return None,
+            () if is_current && named == Some(self.generation) => Evidence::Unwitnessed,
+            () => Evidence::Unconfirmed,
+        };
+        let unclean_starts = match named.filter(|_| is_older || vouches) {
             Some(named) => named.unclean_starts,
             // States may name any count that a life since had, also one from this same snapshot: none has counted as fast as
             // seconds pass.
@@ -133,7 +188,7 @@ impl Found {
                 .unwrap_or(0),
         };
         let since = PutBack { epoch: later.unwrap_or(last_epoch), mark: mark.unwrap_or(0), unclean_starts };
-        Some(Snapshot { since, is_older })
+        Some(Snapshot { since, evidence })
     }
 }
 
@@ -159,13 +214,16 @@ mod tests {
     /// Of broker epoch 4, with mark 10.
     fn found(clean: bool, whereabouts: Whereabouts) -> Found {
         let last = LastLife { epoch: 4, mark: 10, clean, whereabouts };
-        Found { last, generation: Generation { disk: 10, unclean_starts: 5 }, is_distrusted: false }
+        let generation = Generation { disk: 10, unclean_starts: 5 };
+        Found { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
     /// Whether it is older for certain, and above which count it goes on.
     fn judge(found: Found, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
-        found.judge(lease, now).map(|snapshot| (snapshot.is_older, snapshot.since.unclean_starts))
+        found
+            .judge(lease, now)
+            .map(|snapshot| (snapshot.evidence == Evidence::Older, snapshot.since.unclean_starts))
     }
 
     #[test]
@@ -191,6 +249,37 @@ mod tests {
             ("objects from a backup", found(true, Unknown), Some(restored), doubtful),
         ] {
             assert_eq!(judge(found, lease.as_ref()), verdict, "{what}");
+        }
+    }
+
+    #[test]
+    fn without_a_witness_only_a_released_lease_keeps_the_generation() {
+        use Evidence::{Older, Unconfirmed, Unwitnessed};
+        use WitnessCheck::{Complete, Missing, RolledBack};
+        let released = lease(4, 10);
+        let mut held = released.clone();
+        held.spec.as_mut().unwrap().holder_identity = Some("demo-1_a".to_owned());
+        for (case, clean, witness, unclean_starts, lease, expected) in [
+            ("killed", false, Complete, 7, Some(&held), None),
+            ("rolled back after the last renewal", false, RolledBack, 7, Some(&held), Some(Older)),
+            ("killed, in a new pod", false, Missing, 7, Some(&held), Some(Unwitnessed)),
+            (
+                "stopped without the API server, in a new pod",
+                true,
+                Missing,
+                7,
+                Some(&held),
+                Some(Unwitnessed),
+            ),
+            ("power cut", false, Missing, 8, Some(&held), None),
+            ("stopped, in a new pod", true, Missing, 7, Some(&released), None),
+            ("stopped, in a re-created cluster", true, Missing, 7, None, None),
+            ("killed, in a re-created cluster", false, Missing, 7, None, Some(Unconfirmed)),
+        ] {
+            let generation = Generation { disk: 10, unclean_starts };
+            let found = Found { witness, generation, ..found(clean, Stayed) };
+            let snapshot = found.judge(lease, Timestamp::UNIX_EPOCH);
+            assert_eq!(snapshot.map(|snapshot| snapshot.evidence), expected, "{case}");
         }
     }
 

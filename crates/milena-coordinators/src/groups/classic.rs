@@ -45,6 +45,7 @@ pub(crate) use sync::AssignmentWrite;
 
 use crate::groups::consumer::KnownTopics;
 use crate::groups::effects::{Event, Outbox, Response};
+use crate::groups::memory::{MEMBER_BYTES, protocol_bytes};
 use crate::groups::{Config, Error};
 
 /// The protocol type of consumers.
@@ -135,6 +136,17 @@ pub struct Group<R> {
 }
 
 impl<R> Group<R> {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = self.members.values().next().map_or(0, |member| {
+            MEMBER_BYTES
+                + member.client_id.len()
+                + protocol_bytes(&member.protocols)
+                + member.assignment.len()
+        });
+        self.members.len() * member + self.pending_members.len() * MEMBER_BYTES
+    }
+
     /// A group that nobody is in, made at that time of day.
     pub(crate) fn new(group_id: Arc<str>, time_of_day_ms: i64) -> Self {
         Self {

@@ -91,6 +91,11 @@ pub struct Group<R> {
 }
 
 impl<R> Group<R> {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.state.memory_bytes()
+    }
+
     /// A group as the log tells of it; a new one where it says nothing.
     pub(crate) fn new(group_id: Arc<str>, state: State) -> Self {
         Self {

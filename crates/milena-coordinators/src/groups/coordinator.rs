@@ -30,6 +30,7 @@ use crate::groups::classic::{
 use crate::groups::config::{MAX_GROUPS, MAX_STRING_BYTES};
 use crate::groups::consumer::KnownTopics;
 use crate::groups::effects::{Completion, Outbox};
+use crate::groups::memory::GROUP_BYTES;
 use crate::groups::offsets::{Offsets, UndecidedOffsets};
 use crate::groups::share::StateJob;
 use crate::groups::{Config, Effects, Error, Response};
@@ -47,12 +48,22 @@ struct Slot<R> {
     last_write: Option<WriteId>,
     /// While the group's coordinator is in another cluster.
     copied: Option<Box<Copied>>,
+    /// The group's part of [`Coordinator::memory_bytes`].
+    bytes: usize,
 }
 
 impl<R> Slot<R> {
     /// Apart from the table of groups, half of which may be empty.
     fn new(group: Group<R>, offsets: Offsets) -> Box<Self> {
-        Box::new(Self { group, offsets, scheduled_ms: None, writes: 0, last_write: None, copied: None })
+        Box::new(Self {
+            group,
+            offsets,
+            scheduled_ms: None,
+            writes: 0,
+            last_write: None,
+            copied: None,
+            bytes: 0,
+        })
     }
 
     /// When the group is next looked after. The source looks after the members of a copy.
@@ -82,6 +93,11 @@ pub struct Coordinator<R> {
     ahead_ms: i64,
     /// How much of the day's time does not count for what expires.
     doubted_ms: i64,
+    /// Sum of [`Slot::bytes`] over `groups`.
+    bytes: usize,
+    refuses_new_groups: bool,
+    /// The group that was last refused because of `refuses_new_groups`.
+    refused_group: Option<String>,
 }
 
 /// A group as ListGroups shows it.
@@ -111,7 +127,36 @@ impl<R> Coordinator<R> {
             topics: None,
             ahead_ms: 0,
             doubted_ms: 0,
+            bytes: 0,
+            refuses_new_groups: false,
+            refused_group: None,
         }
+    }
+
+    /// Returns the estimated memory of all groups with their members and offsets, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Sets whether a join or a commit that would create a group fails with COORDINATOR_NOT_AVAILABLE. Existing groups and
+    /// copies of a mirror's groups are not affected.
+    pub fn refuse_new_groups(&mut self, refuses: bool) {
+        self.refuses_new_groups = refuses;
+    }
+
+    /// Returns the id of the group that was last refused, once.
+    pub fn take_refused_group(&mut self) -> Option<String> {
+        self.refused_group.take()
+    }
+
+    /// Checks whether a client may use the group, which it would create if it does not exist.
+    fn check_memory(&mut self, group_id: &str) -> Result<(), Error> {
+        if self.refuses_new_groups && !self.groups.contains_key(group_id) {
+            self.refused_group = Some(group_id.to_owned());
+            return Err(Error::CoordinatorNotAvailable);
+        }
+        Ok(())
     }
 
     /// JoinGroup. The answer is a [`Response::Join`].
@@ -159,6 +204,7 @@ impl<R> Coordinator<R> {
         if !request.member_id.is_empty() {
             return Err(Error::UnknownMemberId);
         }
+        self.check_memory(&request.group_id)?;
         self.create_group(&request.group_id, now_ms)
     }
 
@@ -370,7 +416,7 @@ impl<R> Coordinator<R> {
         Some(result)
     }
 
-    /// Keeps the group's place among the timers, and forgets a group that came to nothing.
+    /// Keeps the group's place among the timers and its memory estimate up to date, and forgets a group that came to nothing.
     fn reschedule(&mut self, group_id: &str) {
         let Some((group_id, slot)) = self.groups.get_key_value(group_id) else { return };
         let group_id = group_id.clone();
@@ -385,9 +431,13 @@ impl<R> Coordinator<R> {
                 self.timers.insert((wanted_ms, group_id.clone()));
             }
         }
+        self.bytes = self.bytes.saturating_sub(slot.bytes);
         if unused {
             self.groups.remove(&group_id);
         } else if let Some(slot) = self.groups.get_mut(&group_id) {
+            slot.bytes =
+                GROUP_BYTES + group_id.len() + slot.group.memory_bytes() + slot.offsets.memory_bytes();
+            self.bytes += slot.bytes;
             slot.scheduled_ms = wanted_ms;
         }
     }

@@ -79,6 +79,11 @@ pub struct Group<R> {
 }
 
 impl<R> Group<R> {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.state.memory_bytes() + self.description.as_ref().map_or(0, Bytes::len)
+    }
+
     /// A group as the log tells of it; a new one where it says nothing.
     pub(crate) fn new(group_id: Arc<str>, state: State) -> Self {
         Self {

@@ -14,6 +14,7 @@ use super::{
     Coordinators, GroupCoordinator, Shards, ShareCoordinator, TransactionCoordinator, events, follow,
     settings, shard::Shard,
 };
+use crate::memory::ClientState;
 
 /// Every kind that there is. Clients find their coordinators by this list, and a broker loads them, and reports what it
 /// cannot read, as it says.
@@ -83,6 +84,18 @@ pub trait HostedMachine:
     const TOPIC: &'static str;
     /// What they keep, for logs.
     const SUBJECT: &'static str;
+    /// The budget that their state counts against.
+    const BUDGET: Option<ClientState> = None;
+
+    /// Returns the estimated memory of the state, in bytes.
+    fn state_bytes(&self) -> usize {
+        self.transaction_bytes()
+    }
+
+    /// Handles a request. Also returns the id of a group that was refused because the budget is full.
+    fn within_budget<T>(&mut self, request: impl FnOnce(&mut Self) -> T) -> (T, Option<String>) {
+        (request(self), None)
+    }
 
     /// Those that this broker runs.
     fn all(coordinators: &Coordinators) -> &Shards<Self>;
@@ -102,6 +115,16 @@ pub trait HostedMachine:
 impl HostedMachine for GroupCoordinator {
     const TOPIC: &'static str = super::OFFSETS_TOPIC;
     const SUBJECT: &'static str = "groups";
+    const BUDGET: Option<ClientState> = Some(ClientState::Groups);
+
+    fn state_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn within_budget<T>(&mut self, request: impl FnOnce(&mut Self) -> T) -> (T, Option<String>) {
+        self.refuse_new_groups(ClientState::Groups.is_full());
+        (request(self), self.take_refused_group())
+    }
 
     fn all(coordinators: &Coordinators) -> &Shards<Self> {
         &coordinators.groups

@@ -16,7 +16,7 @@ use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 use tracing::warn;
 
 use super::{EffectsOf, HostedMachine, clock, writer};
-use crate::memory::TransactionMemory;
+use crate::memory::StateMemory;
 
 /// The coordinator of one partition, while this broker leads it.
 pub struct Shard<M: HostedMachine> {
@@ -46,8 +46,8 @@ enum State<M> {
 
 struct Active<M> {
     machine: M,
-    /// The part of the transaction state budget that `machine` uses.
-    memory: TransactionMemory,
+    /// The part of its budget that `machine` uses.
+    memory: StateMemory,
     /// Writes that nobody has begun to append.
     outbox: VecDeque<Write>,
     /// Whether those wait for more replicas to be in sync.
@@ -104,7 +104,7 @@ impl<M: HostedMachine> Shard<M> {
         }
         *state = State::Active(Box::new(Active {
             machine,
-            memory: TransactionMemory::default(),
+            memory: StateMemory::new(M::BUDGET),
             outbox: VecDeque::new(),
             is_held_up: false,
             unreplicated: VecDeque::new(),
@@ -211,7 +211,7 @@ impl<M: HostedMachine> Shard<M> {
             active.machine.set_ahead(ahead_ms);
             active.machine.set_doubted(clock::doubted_ms(ahead_ms));
             let result = action(active, clock::now_ms(), &mut effects);
-            active.memory.set(active.machine.transaction_bytes());
+            active.memory.set(active.machine.state_bytes());
             active.outbox.extend(effects.writes.drain(..));
             let result = (result, active.has_writes());
             if active.machine.next_deadline() < active.sleeps_until_ms {

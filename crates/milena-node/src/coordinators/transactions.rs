@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tracing::info;
 
 use super::{Coordinators, HostedMachine, Shards, markers, shard::Shard};
+use crate::memory::ClientState;
 
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -28,6 +29,7 @@ pub type TransactionCoordinator = Coordinator<oneshot::Sender<Response>>;
 impl HostedMachine for TransactionCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const SUBJECT: &'static str = "transactions";
+    const BUDGET: Option<ClientState> = Some(ClientState::Transactions);
 
     fn all(coordinators: &Coordinators) -> &Shards<Self> {
         &coordinators.transactions

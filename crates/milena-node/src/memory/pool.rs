@@ -8,6 +8,11 @@ use std::sync::{
 
 use bytes::Bytes;
 
+use super::{ClientState, process_budgets};
+
+/// Bytes that are reserved in all pools of this process.
+static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 /// Bytes of each reservation that the pool does not count, so that large requests cannot starve heartbeats and commits.
 const UNCOUNTED_BYTES: usize = 64 << 10;
 
@@ -24,9 +29,9 @@ pub enum MemoryError {
         /// The limit per request in bytes.
         limit: usize,
     },
-    /// Other requests hold the memory. A retry may succeed.
+    /// Other requests or client state hold the memory. A retry may succeed.
     #[error(
-        "other large requests are using the {} MiB that the broker's memory limit allows for them; retry later",
+        "other large requests and client state are using the {} MiB that the broker's memory limit allows for them; retry later",
         .limit >> 20
     )]
     Busy {
@@ -57,7 +62,26 @@ impl MemoryPool {
 
     /// Returns the limit for all requests together, in bytes.
     pub fn limit_bytes(&self) -> usize {
-        self.total_limit
+        self.total_limit.min(process_budgets().shared_bytes())
+    }
+
+    /// Takes bytes from this pool and from the budget that all pools share with client state.
+    fn take(&self, bytes: usize) -> Result<(), MemoryError> {
+        let add = |used: &AtomicUsize, limit: usize| {
+            let sum = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= limit);
+            used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+        };
+        if !add(&self.used, self.total_limit) {
+            return Err(MemoryError::Busy { limit: self.total_limit });
+        }
+        let budgets = process_budgets();
+        // Loaded state can exceed its budget, and must not block every large request.
+        let state = ClientState::total_bytes().min(budgets.total_state_bytes());
+        if !add(&RESERVED_BYTES, budgets.shared_bytes().saturating_sub(state)) {
+            self.used.fetch_sub(bytes, Ordering::Relaxed);
+            return Err(MemoryError::Busy { limit: budgets.shared_bytes() });
+        }
+        Ok(())
     }
 
     /// Starts an empty reservation.
@@ -130,9 +154,10 @@ impl Reservation {
         let after = before.saturating_add(bytes);
         self.check_size(after)?;
         let counted = after.saturating_sub(UNCOUNTED_BYTES) - before.saturating_sub(UNCOUNTED_BYTES);
-        let add = |used: usize| used.checked_add(counted).filter(|used| *used <= pool.total_limit);
-        if counted > 0 && pool.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
-            return Err(*self.error.get_or_init(|| MemoryError::Busy { limit: pool.total_limit }));
+        if counted > 0
+            && let Err(error) = pool.take(counted)
+        {
+            return Err(*self.error.get_or_init(|| error));
         }
         self.bytes.store(after, Ordering::Relaxed);
         Ok(())
@@ -167,6 +192,7 @@ impl Drop for Reservation {
         let counted = self.bytes.get_mut().saturating_sub(UNCOUNTED_BYTES);
         if let Some(pool) = self.pool.as_ref().filter(|_| counted > 0) {
             pool.used.fetch_sub(counted, Ordering::Relaxed);
+            RESERVED_BYTES.fetch_sub(counted, Ordering::Relaxed);
         }
     }
 }

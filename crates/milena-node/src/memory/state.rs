@@ -1,14 +1,15 @@
-//! The budgets of producer state and transaction state. They are shared by all brokers of a process.
+//! The budgets of producer, transaction and group state. They are shared by all brokers of a process.
 //!
-//! A full budget only stops clients from adding producers and transactional ids. State that is loaded from disk, replicated or
-//! copied from a mirror's source is counted but never refused, and nothing is evicted: the state prevents duplicates and
-//! decides transactions.
+//! A full budget only stops clients from adding producers, transactional ids and groups. State that is loaded from disk, replicated or
+//! copied from a mirror's source is counted but never refused, and nothing is evicted: the state prevents duplicates,
+//! decides transactions and holds the positions of consumers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::process_budgets;
 
 static TRANSACTION_BYTES: AtomicUsize = AtomicUsize::new(0);
+static GROUP_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// A kind of state that clients create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,17 +18,26 @@ pub enum ClientState {
     Producers,
     /// Transactional ids and their open transactions.
     Transactions,
+    /// Groups with their members and committed offsets.
+    Groups,
 }
 
 impl ClientState {
     /// All kinds.
-    pub const ALL: [ClientState; 2] = [ClientState::Producers, ClientState::Transactions];
+    pub const ALL: [ClientState; 3] =
+        [ClientState::Producers, ClientState::Transactions, ClientState::Groups];
+
+    /// Returns the estimated memory of all kinds together, in bytes.
+    pub fn total_bytes() -> usize {
+        ClientState::ALL.into_iter().map(ClientState::used_bytes).sum()
+    }
 
     /// Returns the value of the metric label.
     pub fn name(self) -> &'static str {
         match self {
             ClientState::Producers => "producer_state",
             ClientState::Transactions => "transaction_state",
+            ClientState::Groups => "group_state",
         }
     }
 
@@ -36,12 +46,16 @@ impl ClientState {
         match self {
             ClientState::Producers => milena_storage::producer::memory_bytes(),
             ClientState::Transactions => TRANSACTION_BYTES.load(Ordering::Relaxed),
+            ClientState::Groups => GROUP_BYTES.load(Ordering::Relaxed),
         }
     }
 
-    /// Returns whether the budget is used up.
+    /// Returns whether the budget of this kind, or the budget of all kinds together, is used up.
     pub fn is_full(self) -> bool {
-        process_budgets().state_bytes().is_some_and(|limit| self.used_bytes() >= limit)
+        let budgets = process_budgets();
+        budgets.state_bytes().is_some_and(|limit| {
+            self.used_bytes() >= limit || ClientState::total_bytes() >= budgets.total_state_bytes()
+        })
     }
 
     /// Explains a full budget to clients and operators.
@@ -53,31 +67,51 @@ impl ClientState {
             ClientState::Transactions => {
                 ("transaction", "transactional ids", "transactional.id.expiration.ms")
             }
+            ClientState::Groups => ("group", "groups", "offsets.retention.minutes"),
         };
-        let limit = process_budgets().state_bytes().unwrap_or_default() >> 20;
+        let advice = if self == ClientState::Groups { "delete unused groups" } else { "reuse producers" };
+        let budgets = process_budgets();
+        let (state, limit) = match budgets.state_bytes().filter(|limit| self.used_bytes() >= *limit) {
+            Some(limit) => (state, limit >> 20),
+            None => ("producer, transaction and group", budgets.total_state_bytes() >> 20),
+        };
         format!(
             "{state} state has reached the {limit} MiB that the broker's memory limit allows, so new {refused} are refused \
-             until old ones expire; reuse producers, lower {config_key}, or raise the memory limit"
+             until old ones expire; {advice}, lower {config_key}, or raise the memory limit"
         )
     }
 }
 
-/// One coordinator's part of the transaction state. It is counted until it is dropped.
-#[derive(Debug, Default)]
-pub struct TransactionMemory(usize);
+/// One coordinator's part of a budget. It is counted until it is dropped.
+#[derive(Debug)]
+pub struct StateMemory {
+    total: Option<&'static AtomicUsize>,
+    bytes: usize,
+}
 
-impl TransactionMemory {
+impl StateMemory {
+    /// Starts an empty part of the budget of `state`.
+    pub fn new(state: Option<ClientState>) -> StateMemory {
+        let total = match state {
+            Some(ClientState::Transactions) => Some(&TRANSACTION_BYTES),
+            Some(ClientState::Groups) => Some(&GROUP_BYTES),
+            // The logs count producer state.
+            Some(ClientState::Producers) | None => None,
+        };
+        StateMemory { total, bytes: 0 }
+    }
+
     /// Updates the size in bytes.
     pub fn set(&mut self, bytes: usize) {
-        if bytes != self.0 {
+        if let Some(total) = self.total.filter(|_| bytes != self.bytes) {
             // Wrapping addition of the difference also subtracts.
-            TRANSACTION_BYTES.fetch_add(bytes.wrapping_sub(self.0), Ordering::Relaxed);
-            self.0 = bytes;
+            total.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+            self.bytes = bytes;
         }
     }
 }
 
-impl Drop for TransactionMemory {
+impl Drop for StateMemory {
     fn drop(&mut self) {
         self.set(0);
     }

@@ -155,6 +155,18 @@ impl LogDirs {
         Ok(())
     }
 
+    /// Makes the next start raise the generation and verify the logs, as after a power cut.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn raise_generation(&self) -> Result<(), StorageError> {
+        self.dirs.iter().try_for_each(|dir| {
+            let mut boot = dir.boot.lock();
+            boot.note_failure(dir.directory_id());
+            boot.store(dir.path())
+        })
+    }
+
     /// Records in every writable directory that `failed` went offline. It may have lost acknowledged records,
     /// so the next startup uses a new generation.
     pub fn note_failure(&self, failed: &LogDir) {

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use super::{TopicPartition, checkpoints::Checkpoints, sync_failed};
+use super::{TopicPartition, checkpoints::Checkpoints, sync_failed, witness::WitnessSlot};
 use crate::error::StorageError;
 
 /// The data directory of a log.
@@ -12,13 +12,25 @@ pub(crate) struct ParentDir {
     pub(super) checkpoints: Arc<Checkpoints>,
     /// The log's key in the checkpoint files.
     pub(super) tp: TopicPartition,
+    pub(super) witness: WitnessSlot,
 }
 
 impl ParentDir {
     /// Lowers the checkpoints before the log is truncated to `offset`. Records appended after that offset are
     /// neither synced nor committed.
     pub(crate) fn lower_checkpoints(&self, offset: i64) -> Result<(), StorageError> {
+        self.release_witness();
         self.checkpoints.lower(&self.tp, offset)
+    }
+
+    /// Records the log end offset in the witness, after an append and before anybody can see it.
+    pub(crate) fn witness_end(&self, offset: i64) {
+        self.witness.record(&self.tp, offset);
+    }
+
+    /// Removes the log from the witness until its next append.
+    pub(crate) fn release_witness(&self) {
+        self.witness.release();
     }
 
     /// Calls [`ParentDir::note_failed_sync`] if `error` may be a failed sync.

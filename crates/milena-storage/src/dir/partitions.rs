@@ -307,7 +307,8 @@ impl LogDir {
     }
 
     fn parent_dir(&self, tp: &TopicPartition) -> ParentDir {
-        ParentDir { dir: self.path.clone(), checkpoints: self.checkpoints.clone(), tp: tp.clone() }
+        let witness = super::witness::WitnessSlot::new(self.witness.clone());
+        ParentDir { dir: self.path.clone(), checkpoints: self.checkpoints.clone(), tp: tp.clone(), witness }
     }
 
     /// Returns a unique path with `suffix` for a partition's directory.

@@ -101,6 +101,11 @@ impl Shared {
         let _ = self.parent_dir.set(parent_dir);
     }
 
+    /// Returns the log's data directory, if it is in one.
+    pub(crate) fn home(&self) -> Option<&Home> {
+        self.home.get()
+    }
+
     /// Durably lowers the recovery point and the checkpointed high watermark before the log is truncated to
     /// `offset`.
     pub(crate) fn lower_recovery_point(&self, offset: i64) -> Result<(), StorageError> {

@@ -12,6 +12,7 @@ use crate::groups::log::{
     ConsumerRecord, CurrentAssignment, GroupEpoch, HeldPartitions, MemberMetadata, Partitions, ResolvedRegex,
     Subscription, TargetEpoch,
 };
+use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, TOPIC_BYTES, protocol_bytes};
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -40,6 +41,22 @@ pub(crate) struct Member {
 }
 
 impl State {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = self.members.values().next().map_or(0, |member| {
+            let protocols =
+                member.metadata.classic.as_ref().map_or(0, |classic| protocol_bytes(&classic.protocols));
+            MEMBER_BYTES
+                + member.metadata.client_id.len()
+                + protocols
+                + member.current.assigned.len() * TOPIC_BYTES
+        });
+        let topics = self.subscriptions.keys().next().map_or(0, |subscription| subscription.topics.len());
+        self.members.len() * member
+            + self.subscriptions.len() * topics * TOPIC_BYTES
+            + self.holders.len() * ASSIGNED_BYTES
+    }
+
     /// Takes over a record.
     pub(crate) fn apply(&mut self, record: ConsumerRecord) {
         match record {

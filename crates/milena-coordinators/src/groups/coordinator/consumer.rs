@@ -61,6 +61,7 @@ impl<R> Coordinator<R> {
         if request.member_epoch != JOINING {
             return Err(Refusal::new(Error::GroupIdNotFound, "there is no such group"));
         }
+        self.check_memory(&request.group_id)?;
         Ok(self
             .add_group(&request.group_id, |id| Group::Consumer(consumer::Group::new(id, State::default())))?)
     }

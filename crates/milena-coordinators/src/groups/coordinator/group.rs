@@ -43,6 +43,10 @@ impl<R> Group<R> {
         either!(self, group_id())
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        either!(self, memory_bytes())
+    }
+
     pub(super) fn is_unused(&self) -> bool {
         either!(self, is_unused())
     }

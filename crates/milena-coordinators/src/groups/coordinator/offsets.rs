@@ -53,7 +53,10 @@ impl<R> Coordinator<R> {
         }
         match self.groups.get(request.group_id.as_str()) {
             Some(slot) => slot.group.validate_commit(request, in_transaction),
-            None if request.generation_id < 0 => self.create_group(&request.group_id, now_ms),
+            None if request.generation_id < 0 => {
+                self.check_memory(&request.group_id)?;
+                self.create_group(&request.group_id, now_ms)
+            }
             None if request.knows_group_id_not_found => Err(Error::GroupIdNotFound),
             None => Err(Error::IllegalGeneration),
         }

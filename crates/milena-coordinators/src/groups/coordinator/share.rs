@@ -26,7 +26,10 @@ impl<R> Coordinator<R> {
     ) {
         let group_id = request.group_id.clone();
         let admitted = request.check().and_then(|()| match request.member_epoch {
-            JOINING => self.admit_share_group(&group_id).map(drop),
+            JOINING => self
+                .check_memory(&group_id)
+                .map_err(Refusal::from)
+                .and_then(|()| self.admit_share_group(&group_id).map(drop)),
             epoch if epoch != LEAVING && self.kind_of(&group_id).is_none() => {
                 Err(Refusal::new(Error::GroupIdNotFound, format!("Share group {group_id} not found.")))
             }

@@ -42,6 +42,7 @@ impl<R> Coordinator<R> {
             _ if self.groups.contains_key(group_id) => Ok(()),
             JOINING => {
                 let make = |id| Group::Streams(Box::new(streams::Group::new(id, State::default())));
+                self.check_memory(group_id)?;
                 Ok(self.add_group(group_id, make)?)
             }
             ..JOINING => Err(no_streams_group(group_id, false)),

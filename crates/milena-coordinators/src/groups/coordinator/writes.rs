@@ -211,7 +211,9 @@ impl<R> Coordinator<R> {
     }
 
     fn forget(&mut self, group_id: &Arc<str>) {
-        if let Some(scheduled_ms) = self.groups.remove(group_id).and_then(|slot| slot.scheduled_ms) {
+        let Some(slot) = self.groups.remove(group_id) else { return };
+        self.bytes = self.bytes.saturating_sub(slot.bytes);
+        if let Some(scheduled_ms) = slot.scheduled_ms {
             self.timers.remove(&(scheduled_ms, group_id.clone()));
         }
     }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::requests::{FetchTopic, FetchedOffset, FetchedTopic};
 use crate::groups::Error;
 use crate::groups::log::{OffsetKey, OffsetValue};
+use crate::groups::memory::{OFFSET_BYTES, TOPIC_BYTES};
 
 /// A committed offset and where the log says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,9 +26,16 @@ pub(crate) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<CommittedOffset>>>,
     /// How many records about an offset are being written, or are part of a transaction that has not ended.
     in_flight: HashMap<(Arc<str>, i32), u32>,
+    /// Estimated memory of the committed offsets without their topics, in bytes.
+    committed_bytes: usize,
 }
 
 impl Offsets {
+    /// Estimates the memory of the offsets, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.committed_bytes + self.committed.len() * TOPIC_BYTES + self.in_flight.len() * OFFSET_BYTES
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.in_flight.is_empty()
     }
@@ -43,6 +51,9 @@ impl Offsets {
         if known.is_some_and(|known| known.record_offset > record_offset) {
             return;
         }
+        let bytes = |value: &OffsetValue| OFFSET_BYTES + value.metadata.len();
+        let committed_bytes = (self.committed_bytes + value.as_ref().map_or(0, bytes))
+            .saturating_sub(known.map_or(0, |known| bytes(&known.value)));
         match value {
             Some(value) => {
                 let unmoved = known.filter(|known| known.value.offset == value.offset);
@@ -59,6 +70,7 @@ impl Offsets {
                 }
             }
         }
+        self.committed_bytes = committed_bytes;
     }
 
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {

@@ -7,6 +7,7 @@ use crate::groups::consumer::{Topic, Topics};
 use crate::groups::log::{
     GroupEpoch, Partitions, ShareAssignment, ShareMember, ShareRecord, StatePartitions, TargetEpoch,
 };
+use crate::groups::memory::{MEMBER_BYTES, TOPIC_BYTES};
 
 /// The epoch of a group and of its targets before any record: a member without a target needs one above 0.
 const FIRST_EPOCH: i32 = 1;
@@ -35,6 +36,15 @@ pub(super) struct Member {
 }
 
 impl State {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = self.members.values().next().map_or(0, |member| {
+            MEMBER_BYTES + member.metadata.client_id.len() + member.metadata.topics.len() * TOPIC_BYTES
+        });
+        let topics = self.partitions.as_ref().map_or(0, |partitions| partitions.initialized.len());
+        self.members.len() * member + topics * TOPIC_BYTES
+    }
+
     /// Takes over a record.
     pub(crate) fn apply(&mut self, record: ShareRecord) {
         match record {

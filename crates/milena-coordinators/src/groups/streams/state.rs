@@ -8,6 +8,7 @@ use crate::groups::log::TargetEpoch;
 use crate::groups::log::streams::{
     CurrentTasks, GroupEpoch, MemberMetadata, Role, StreamsRecord, Task, Tasks, Topology,
 };
+use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, SUBTOPOLOGY_BYTES};
 
 /// The epoch of a group and of its targets before there are any. Members that join are past epoch 0 at once.
 const FIRST_EPOCH: i32 = 1;
@@ -32,6 +33,14 @@ pub(super) struct Member {
 }
 
 impl State {
+    /// Estimates the memory of the members and their assignments, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let subtopologies = self.topology.as_ref().map_or(0, |topology| topology.subtopologies.len());
+        self.members.len() * MEMBER_BYTES
+            + self.holders.len() * ASSIGNED_BYTES
+            + subtopologies * SUBTOPOLOGY_BYTES
+    }
+
     /// Takes over a record.
     pub(crate) fn apply(&mut self, record: StreamsRecord) {
         match record {

@@ -1,0 +1,307 @@
+//! The witness: a file in shared memory that records where each log ends, before the append is acknowledged (rule 3).
+//!
+//! A volume that was rolled back looks like the volume of a killed process. The witness is outside the volume and survives a
+//! kill, so the next start can tell the two apart. It is gone after a reboot and in a new pod.
+//!
+//! The file holds a sequence number and then one slot per log. The data directory holds the same number in `witness-sequence`.
+//! The number rises whenever a slot is taken or released, so data from before a log was created, truncated or closed does not
+//! match. Neither file is synced.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read as _},
+    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use parking_lot::RwLock;
+use uuid::Uuid;
+
+use super::{LogDir, LogDirs, TopicPartition, short_logs};
+use crate::num::to_u64;
+
+/// Writable in every pod, also with a read-only root file system, and kept when a container restarts.
+const SHARED_MEMORY: &str = "/dev/shm";
+const SEQUENCE_FILE: &str = "witness-sequence";
+const SEQUENCE_BYTES: usize = 8;
+/// The log end offset (8 bytes), the partition (4 bytes) and the topic name, padded with zeros.
+const SLOT_BYTES: usize = 264;
+/// Largest witness that is read, in bytes: about a million logs.
+const MAX_BYTES: u64 = 256 << 20;
+
+/// What the witness of the previous process says about the data, from the best case to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WitnessCheck {
+    /// The logs have every record that the previous process appended.
+    Complete,
+    /// The data has never had a witness: it is new, or an earlier release wrote it.
+    NeverUsed,
+    /// There is no witness, so the data may be incomplete.
+    Missing,
+    /// The data is older than the witness.
+    RolledBack,
+}
+
+/// The witness of one data directory.
+#[derive(Debug)]
+pub(super) struct Witness {
+    dir: PathBuf,
+    path: PathBuf,
+    /// Appends share the lock, which orders only changes of the sequence number. No write here waits for a sync.
+    state: RwLock<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// None while appends are not recorded.
+    files: Option<Files>,
+    sequence: u64,
+    /// Number of slots that were ever taken.
+    slots: u64,
+    /// Positions of released slots.
+    free: Vec<u64>,
+}
+
+#[derive(Debug)]
+struct Files {
+    witness: File,
+    sequence: File,
+}
+
+impl State {
+    /// Raises the sequence number. After a kill between the two writes, the data directory is ahead by 1.
+    fn advance(&mut self) -> io::Result<()> {
+        let Some(files) = &self.files else { return Ok(()) };
+        self.sequence = self.sequence.wrapping_add(1);
+        files.sequence.write_all_at(&self.sequence.to_le_bytes(), 0)?;
+        files.witness.write_all_at(&self.sequence.to_le_bytes(), 0)
+    }
+
+    fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.files.as_ref().map_or(Ok(()), |files| files.witness.write_all_at(bytes, position))
+    }
+
+    fn take_slot(&mut self) -> u64 {
+        self.free.pop().unwrap_or_else(|| {
+            let index = self.slots;
+            self.slots = index.saturating_add(1);
+            index.saturating_mul(to_u64(SLOT_BYTES)).saturating_add(to_u64(SEQUENCE_BYTES))
+        })
+    }
+}
+
+impl Witness {
+    pub(super) fn new(dir: &Path, directory_id: Uuid) -> Witness {
+        let shared = Path::new(SHARED_MEMORY);
+        let parent = if shared.is_dir() { shared.to_path_buf() } else { std::env::temp_dir() };
+        let path = parent.join(format!("milena-witness-{directory_id}"));
+        Witness { dir: dir.to_path_buf(), path, state: RwLock::default() }
+    }
+
+    fn stored_sequence(&self) -> Option<u64> {
+        Some(u64::from_le_bytes(*read(&self.dir.join(SEQUENCE_FILE))?.first_chunk()?))
+    }
+
+    fn check(&self) -> WitnessCheck {
+        let (stored, bytes) = (self.stored_sequence(), read(&self.path).unwrap_or_default());
+        let Some((sequence, slots)) = bytes.split_first_chunk::<SEQUENCE_BYTES>() else {
+            return if stored.is_some() { WitnessCheck::Missing } else { WitnessCheck::NeverUsed };
+        };
+        let matches = stored.is_some_and(|stored| stored.wrapping_sub(u64::from_le_bytes(*sequence)) <= 1);
+        let ends: Vec<_> = slots.chunks(SLOT_BYTES).filter_map(decode_slot).collect();
+        if matches && short_logs::find(&self.dir, &ends).is_none() {
+            WitnessCheck::Complete
+        } else {
+            WitnessCheck::RolledBack
+        }
+    }
+
+    fn start(&self, continues: bool) -> io::Result<()> {
+        let mut state = self.state.write();
+        // Logs that still hold a slot of a removed witness would not be recorded.
+        if state.files.is_some() || state.slots > to_u64(state.free.len()) {
+            return Ok(());
+        }
+        // A random number matches no snapshot of an earlier history.
+        state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
+        let open = |path: &Path, mode| {
+            OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
+        };
+        // Written first, so that the next start knows that a witness is missing if it cannot be created.
+        let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
+        sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
+        state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
+        state.advance()?;
+        state.files.as_ref().map_or(Ok(()), |files| files.witness.set_len(to_u64(SEQUENCE_BYTES)))
+    }
+
+    fn remove(&self) -> io::Result<()> {
+        self.state.write().files = None;
+        fs::remove_file(&self.path)
+            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    }
+
+    /// Removes a witness that could not be written, because it would vouch for incomplete data.
+    fn remove_on_error(&self, result: io::Result<()>) {
+        if let Err(error) = result {
+            let removed = self.remove().is_ok();
+            tracing::warn!(
+                path = %self.path.display(), %error, removed,
+                "cannot write the witness file; if this broker is killed, it will leave the ISR until it has caught up. \
+                 Check that {SHARED_MEMORY} is writable and not full"
+            );
+        }
+    }
+}
+
+fn read(path: &Path) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
+fn encode_slot(tp: &TopicPartition, end: i64) -> Vec<u8> {
+    let mut bytes = [&end.to_le_bytes()[..], &tp.partition().to_le_bytes(), tp.topic().as_bytes()].concat();
+    bytes.resize(SLOT_BYTES, 0);
+    bytes
+}
+
+/// Returns None for a free slot.
+fn decode_slot(bytes: &[u8]) -> Option<(TopicPartition, i64)> {
+    let (end, rest) = bytes.split_first_chunk::<8>()?;
+    let (partition, topic) = rest.split_first_chunk::<4>()?;
+    let topic = str::from_utf8(topic).ok()?.trim_end_matches('\0');
+    let tp = (!topic.is_empty()).then(|| TopicPartition::new(topic, i32::from_le_bytes(*partition)))?;
+    Some((tp, i64::from_le_bytes(*end)))
+}
+
+/// One log's slot in the witness. Only the owner of the log uses it.
+#[derive(Debug)]
+pub(super) struct WitnessSlot {
+    witness: Arc<Witness>,
+    /// Position in the file; 0 while the log has no slot.
+    position: AtomicU64,
+}
+
+impl WitnessSlot {
+    pub(super) fn new(witness: Arc<Witness>) -> WitnessSlot {
+        WitnessSlot { witness, position: AtomicU64::new(0) }
+    }
+
+    /// Records the log end offset after an append.
+    pub(super) fn record(&self, tp: &TopicPartition, end: i64) {
+        let state = self.witness.state.read();
+        if state.files.is_none() {
+            return;
+        }
+        let position = self.position.load(Ordering::Relaxed);
+        let result = if position > 0 {
+            let result = state.write(&end.to_le_bytes(), position);
+            drop(state);
+            result
+        } else {
+            drop(state);
+            let mut state = self.witness.state.write();
+            let position = state.take_slot();
+            self.position.store(position, Ordering::Relaxed);
+            state.advance().and_then(|()| state.write(&encode_slot(tp, end), position))
+        };
+        self.witness.remove_on_error(result);
+    }
+
+    /// Releases the slot before the log is truncated or closed.
+    pub(super) fn release(&self) {
+        let position = self.position.swap(0, Ordering::Relaxed);
+        if position == 0 {
+            return;
+        }
+        let mut state = self.witness.state.write();
+        let result = state.advance().and_then(|()| state.write(&[0; SLOT_BYTES], position));
+        state.free.push(position);
+        drop(state);
+        self.witness.remove_on_error(result);
+    }
+}
+
+impl LogDir {
+    /// Starts to record appends in the witness, which vouches for the data as it is now. `continues` says that the check found
+    /// the data complete. A second call does nothing.
+    pub fn start_witness(&self, continues: bool) {
+        self.witness.remove_on_error(self.witness.start(continues));
+    }
+
+    /// Removes the witness. Nothing may be appended afterwards.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub fn remove_witness(&self) -> io::Result<()> {
+        self.witness.remove()
+    }
+}
+
+impl LogDirs {
+    /// Compares the directories with their witnesses and returns the worst result. Call it before logs are opened.
+    pub fn check_witnesses(&self) -> WitnessCheck {
+        let used = self.opened().iter().filter(|dir| dir.last_epoch > 0);
+        used.map(|dir| dir.witness.check()).max().unwrap_or(WitnessCheck::NeverUsed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::{
+        super::tests::{fill, open, partition},
+        *,
+    };
+    use crate::Log;
+
+    /// Takes a snapshot, applies the change, and returns what the witness says about the live data and about the snapshot.
+    fn check_after(before: usize, change: impl FnOnce(&mut Option<Log>)) -> [WitnessCheck; 2] {
+        let folder = tempfile::tempdir().unwrap();
+        let [live, snapshot] = ["live", "snapshot"].map(|name| folder.path().join(name));
+        let dir = open(&live);
+        dir.start_witness(false);
+        let mut log = Some(dir.create_log(&partition(), crate::ids::random(), Arc::default(), 0).unwrap());
+        fill(log.as_mut().unwrap(), before, 0);
+        assert!(Command::new("cp").arg("-a").args([&live, &snapshot]).status().unwrap().success());
+        change(&mut log);
+        let checks = [live, snapshot].map(|path| Witness::new(&path, dir.directory_id()).check());
+        dir.remove_witness().unwrap();
+        checks
+    }
+
+    #[test]
+    fn a_snapshot_that_lacks_an_append_is_detected() {
+        let append = |log: &mut Option<Log>| fill(log.as_mut().unwrap(), 1, 1);
+        let detected = [WitnessCheck::Complete, WitnessCheck::RolledBack];
+        assert_eq!(check_after(5, |_| {}), [WitnessCheck::Complete; 2]);
+        assert_eq!(check_after(0, append), detected);
+        assert_eq!(check_after(5, append), detected);
+        let replace_tail = |log: &mut Option<Log>| {
+            log.as_mut().unwrap().truncate_to(2, 0).unwrap();
+            append(log);
+        };
+        assert_eq!(check_after(5, replace_tail), detected, "the snapshot is longer, with other records");
+        let append_and_close = |log: &mut Option<Log>| {
+            append(log);
+            *log = None;
+        };
+        assert_eq!(check_after(5, append_and_close), detected);
+    }
+
+    #[test]
+    fn a_removed_witness_is_missing() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = open(folder.path());
+        assert_eq!(dir.witness.check(), WitnessCheck::NeverUsed);
+        dir.start_witness(false);
+        dir.remove_witness().unwrap();
+        assert_eq!(dir.witness.check(), WitnessCheck::Missing);
+    }
+}

@@ -9,7 +9,7 @@ use hyper::{
     header::CONTENT_TYPE,
 };
 use milena_http::ServerConfig;
-use milena_net::{Listener, Places};
+use milena_net::{Listener, PendingConnections};
 use milena_node::memory::HTTP_RESPONSES;
 use milena_page::Page;
 use tokio::sync::Semaphore;
@@ -47,7 +47,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
         page_requests: Semaphore::new(MAX_PAGE_REQUESTS),
         page_changes: Semaphore::new(MAX_PAGE_CHANGES),
     });
-    let places = Places::default();
+    let places = PendingConnections::default();
     loop {
         let connection = match listener.accept().await {
             Ok(connection) => connection,

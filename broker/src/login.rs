@@ -32,7 +32,7 @@ use milena_auth::{
     scram::ScramMechanism,
 };
 use milena_crds::listeners::{AuthenticationType, ListenerAuthentication, ServedListener};
-use milena_net::{Limits, Peer, Places};
+use milena_net::{Limits, Peer, PendingConnections};
 use milena_node::node::Node;
 use milena_protocol::{
     ApiRequest, RequestHead, ResponseFrame, decode_request, gather::FrameWriter, response_frame,
@@ -58,7 +58,7 @@ const RULES: usize = 64;
 pub struct Logins {
     node: Arc<Node>,
     /// Connections whose clients have not logged in yet.
-    pub pending: Places,
+    pub pending: PendingConnections,
     /// Tokens and their issuers.
     pub tokens: Tokens,
     /// Mechanisms by listener, where Kafka's settings give one several.
@@ -76,7 +76,7 @@ impl Logins {
     pub fn new(node: Arc<Node>) -> Logins {
         Logins {
             node,
-            pending: Places::default(),
+            pending: PendingConnections::default(),
             tokens: Tokens::default(),
             mechanisms: OnceLock::new(),
             passwords: Passwords::default(),

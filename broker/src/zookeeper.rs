@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_control::ControlPlane;
-use milena_net::{Listener, News};
+use milena_net::{Listener, LogLimiter};
 use milena_node::{
     advertised::Advertised,
     memory::{self, MemoryError, MemoryPool},
@@ -52,7 +52,7 @@ struct Room {
     /// Memory of requests that are arriving and of responses that are not sent yet.
     buffers: Arc<MemoryPool>,
     /// Limits the rate of warnings about `buffers`.
-    refusals: News,
+    refusals: LogLimiter,
     control: Arc<dyn ControlPlane>,
     serving: Serving,
     started: Instant,
@@ -82,7 +82,7 @@ pub async fn serve(
         )),
         outgoing: Mutex::default(),
         buffers: budgets.side_pool(),
-        refusals: News::default(),
+        refusals: LogLimiter::default(),
         control,
         serving,
         started: Instant::now(),

@@ -188,7 +188,7 @@ def test_variables_go_before_the_images_file_and_behind_ones_own(container):
     kafka.put("/tmp/own", f"listeners=PLAINTEXT://localhost:{of_file}")
     kafka.start("kafka-server-start", "/tmp/own").wait_for(STARTED)
     assert brokers(of_file) == {5: f"localhost:{of_file}"}
-    assert "says otherwise: KAFKA_LISTENERS\n" in kafka.log()
+    assert "or --override: KAFKA_LISTENERS\n" in kafka.log()
 
 
 def login(mechanism, name, password, protocol="SASL_PLAINTEXT"):
@@ -318,7 +318,7 @@ def test_brokers_meet_at_a_controller_and_keep_their_data_in_whatever_order_they
     # The host is made anew without its volume.
     assert host.stop() == 0
     broker(5, *own[:2]).start()
-    assert guest.process.wait(wait.PATIENCE) != 0 and "does not have the data that this broker had" in guest.log()
+    assert guest.process.wait(wait.PATIENCE) != 0 and "does not have this broker's previous data" in guest.log()
 
 
 @pytest.fixture
@@ -364,13 +364,13 @@ def test_no_containers_data_is_left_out_and_no_id_is_taken_twice(container):
     zookeeper, *own = ports(4)
     connect = f"kafka:{zookeeper}"
     alone = container(with_zookeeper(own[0], connect, KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS=100))
-    alone.start().wait_for("this one serves alone").wait_for(STARTED)
+    alone.start().wait_for("starting as a single broker").wait_for(STARTED)
     assert alone.stop() == 0
     container({"ZOOKEEPER_CLIENT_PORT": zookeeper}).start()
     host = container(with_zookeeper(own[1], connect, 3)).start().wait_for(STARTED)
     alone.start("/etc/confluent/docker/run", "KAFKA_ZOOKEEPER_CONNECTION_TIMEOUT_MS=")
     twin = container(with_zookeeper(own[2], connect, 3)).start()
-    for refused, why in [(alone, "has data, which would be left out"), (twin, "another container has the id 3")]:
+    for refused, why in [(alone, "has data that would be ignored"), (twin, "another container has the id 3")]:
         assert refused.process.wait(wait.PATIENCE) != 0 and why in refused.log()
     assert host.process.poll() is None
 

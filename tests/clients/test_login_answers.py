@@ -200,4 +200,4 @@ def test_a_token_for_others_opens_nothing(start_broker, tmp_path):
             taken[str(audience)] = client.is_served()
     tokens.close()
     assert [audience for audience, is_taken in taken.items() if is_taken] == ["milena", "None", "['others', 'milena']"]
-    broker.says("authentication.audience of the listener says")
+    broker.says("the listener's authentication.audience is")

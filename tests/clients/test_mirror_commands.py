@@ -144,5 +144,5 @@ def test_a_folder_is_read_and_a_broken_file_prints_nothing(tmp_path):
     assert done("convert", tmp_path, "-o", "name") == "kafkacluster/zones-milena\nkafkamirror/zones\n"
     (tmp_path / "topic.yaml").write_text("kind: KafkaTopic\n\tspec: {}")
     said = milena("convert", tmp_path)
-    assert (said.returncode, said.stdout) == (1, "") and "topic.yaml:2: there is a tabulator" in said.stderr
+    assert (said.returncode, said.stdout) == (1, "") and "topic.yaml:2: found a tab character" in said.stderr
     assert "nothing to convert" in refused("convert")

@@ -277,7 +277,7 @@ def test_the_cut_waits_for_a_writer_at_the_source(own_broker, name):
         writer = Writer(own_broker, name)
         here.is_ready()
         here.set_serving("Here")
-        here.tells("a client that is not connected here writes to the source")
+        here.tells("a client writes directly to the source")
         answers = writer.stop()
         here.serves("Here")
         assert offset(here, name) == len(answers)
@@ -327,7 +327,7 @@ def test_a_source_that_loses_records_stops_the_partition(own_broker, name, watch
             write(source, name, b"new %d" % number)
         if not watched:
             here.start()
-            here.tells("SourceLostRecords", f"{name}-0", "another record at offset 4")
+            here.tells("SourceLostRecords", f"{name}-0", "a different record at offset 4")
         write(source, name, b"its neighbour goes on", partition=1)
         here.has(source, name, [1])
         with wire.Connection(here.bootstrap) as connection:
@@ -479,7 +479,7 @@ def test_old_messages_and_a_topic_made_anew_without_ids(source, name):
         there.create(name)
         write(source, name, *[b"other"] * 30)
         here.start()
-        here.tells("SourceLostRecords", "made anew")
+        here.tells("SourceLostRecords", "re-created")
         assert offset(here, name) == 18
 
 

@@ -87,7 +87,7 @@ def test_a_source_that_another_client_has_written_to_does_not_serve_again(own_br
         there.produce("orders", numbered(1, "stranger"))
         admin_of(here).produce("orders", numbered(2, "ours"))
         here.apply(keepSourceInStep=True, serving="Source")
-        here.tells("SourceNotInStep", "not ours")
+        here.tells("SourceNotInStep", "did not come from this cluster")
         assert (here.status()["serving"], offset(source, "orders")) == ("Here", 4)
         there.call("delete_topic", topic="orders")
         here.serves("Source")

@@ -107,7 +107,7 @@ def test_a_busy_port_stops_only_a_broker_that_was_told_to_take_it(tmp_path):
         broker = Broker(arguments=Registry(busy.getsockname()[1]).arguments, data_dir=tmp_path)
         done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
         broker.close()
-    assert done.returncode != 0 and "another program does" in done.stderr and "--schemas-listen" in done.stderr
+    assert done.returncode != 0 and "address already in use" in done.stderr and "--schemas-listen" in done.stderr
 
 
 def test_wrong_requests_are_told_why(shared, name):

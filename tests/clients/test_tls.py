@@ -76,7 +76,7 @@ def test_who_speaks_something_else_is_told_at_once(start_broker):
     context = ssl.create_default_context()
     with pytest.raises(ssl.SSLError), socket.create_connection(("127.0.0.1", broker.port)) as tcp:
         context.wrap_socket(tcp, server_hostname="localhost")
-    broker.says("speaks plain text, and TLS is spoken here", "looks like a TLS hello")
+    broker.says("sent plaintext, but this port expects TLS", "looks like a TLS hello")
 
 
 def test_a_client_that_does_not_trust_the_certificate_is_told_of(start_broker):
@@ -161,7 +161,7 @@ def test_kafkas_own_settings_do_the_same(names, start_broker, tmp_path, name):
         client.close()
     asked = ["openssl", "s_client", "-connect", encrypted(broker), "-CAfile", str(authority[0])]
     subprocess.run(asked, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    broker.says("clients need a certificate here")
+    broker.says("requires a client certificate")
 
 
 def test_three_brokers_have_ports_of_their_own(start_broker, name, tmp_path):

@@ -150,7 +150,7 @@ def test_brokers_that_share_a_node_are_named_and_share_no_partition(space):
     space.apply(cluster("crowded", 4))
     space.wait_ready("kafkacluster", "crowded")
     until("the status says so", lambda: condition(space, "crowded", "BrokersApart")["reason"] == "SharedNode")
-    assert "may not" not in condition(space, "crowded", "BrokersApart")["message"]
+    assert "no permission" not in condition(space, "crowded", "BrokersApart")["message"]
     nodes = [space.get("pod", f"crowded-{broker}")["spec"]["nodeName"] for broker in range(4)]
     space.apply(topic("spread", "crowded", 12, replicas=len(set(nodes))))
     space.wait_ready("kafkatopic", "spread")

@@ -347,7 +347,7 @@ def test_secrets_failures_and_deletions_leave_others_alone(space, work):
     )
     space.patch("kafkaconnector", "hidden", {"spec": {"config": {"topics": None}}})
     assert (
-        "keeps its former settings"
+        "keeps its previous config"
         in space.wait_reason("kafkaconnector", "hidden", "ConfigRefused")["message"]
     )
     assert starts_of_source() == starts

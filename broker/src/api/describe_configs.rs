@@ -258,7 +258,7 @@ fn group_settings(broker: &BrokerConfig, group: &str) -> Vec<DescribeConfigsReso
 /// Replaces the built-in defaults in `synonyms` with this cluster's defaults.
 fn with_defaults<'a>(mut synonyms: Vec<Effective<'a>>, values: &'a Values) -> Vec<Effective<'a>> {
     for synonym in synonyms.iter_mut().filter(|synonym| synonym.source == Source::Default) {
-        if let Some(usual) = values.usual(synonym.name) {
+        if let Some(usual) = values.cluster_default(synonym.name) {
             synonym.value = Cow::Borrowed(usual);
         }
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_net::{Limits, WaitingAnswer};
+use milena_net::{Limits, QueuedResponse};
 use milena_node::{memory, metrics::OTHERS};
-use milena_protocol::{FetchAnswer, FetchedPartition, FetchedTopic, Records};
+use milena_protocol::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -33,13 +33,16 @@ const REPORTS_LEADER: i16 = 16;
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles Fetch.
-pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchAnswer {
+pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchResponseData {
     let has_sessions = call.head.api_version >= SESSIONS;
     let answered = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
         Ok(fetch) => answer_in_time(call, fetch_sessions, &request, fetch).await,
         Err(error) => Err(error),
     };
-    answered.unwrap_or_else(|error| FetchAnswer { error_code: error.code(), ..FetchAnswer::default() })
+    answered.unwrap_or_else(|error| FetchResponseData {
+        error_code: error.code(),
+        ..FetchResponseData::default()
+    })
 }
 
 async fn answer_in_time(
@@ -47,7 +50,7 @@ async fn answer_in_time(
     fetch_sessions: &SessionCache,
     request: &FetchRequest,
     mut fetch: Fetch,
-) -> Result<FetchAnswer, ResponseError> {
+) -> Result<FetchResponseData, ResponseError> {
     let mut asking = asking(call, request);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(asking.max_bytes);
     let began = Instant::now();
@@ -81,7 +84,7 @@ async fn answer_in_time(
 /// Under a memory limit, reserves a response's memory before reading, because one append can wake thousands
 /// of fetches. If the budget is full, a response that needs conversion waits, and any other sends its records
 /// from the log files.
-async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<WaitingAnswer<'a>> {
+async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<QueuedResponse<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;
     let mut reserved = limits.responses.waiting();
@@ -135,7 +138,7 @@ fn answer(
     session_id: i32,
     rack: &str,
     confirmed: Option<i32>,
-) -> FetchAnswer {
+) -> FetchResponseData {
     let mut leaders = Vec::new();
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last = None;
@@ -175,7 +178,7 @@ fn answer(
         }
     }
     let endpoints = endpoint::of_leaders(call, view, leaders);
-    FetchAnswer { error_code: 0, session_id, topics, endpoints }
+    FetchResponseData { error_code: 0, session_id, topics, endpoints }
 }
 
 fn topic_of(topic: &TopicKey, first: FetchedPartition) -> FetchedTopic {

@@ -20,7 +20,8 @@ use milena_node::{
     memory::ClientState,
 };
 use milena_protocol::{
-    EncodeError, PartitionAnswer, ProduceAnswer, ProduceRequest, ProducedPartition, ProducedTopic,
+    EncodeError, ProducePartitionResult, ProduceRequest, ProduceResponseWriter, ProducedPartition,
+    ProducedTopic,
 };
 use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, View, Waiter};
@@ -206,8 +207,12 @@ impl Appended {
 
     fn write(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError> {
         let head = &self.call.head;
-        let mut answer =
-            ProduceAnswer::begin(frame, head.api_version, head.correlation_id, self.request.topic_count);
+        let mut answer = ProduceResponseWriter::begin(
+            frame,
+            head.api_version,
+            head.correlation_id,
+            self.request.topic_count,
+        );
         let mut leaders = Vec::new();
         let mut outcomes = self.outcomes.0.iter();
         let mut topics = self.request.topics();
@@ -330,8 +335,8 @@ fn too_late(replica: &Partition, acks: Acks, timeout_ms: i32) -> PartitionError 
     PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)
 }
 
-fn taken(index: i32, produced: &Produced) -> PartitionAnswer<'static> {
-    PartitionAnswer {
+fn taken(index: i32, produced: &Produced) -> ProducePartitionResult<'static> {
+    ProducePartitionResult {
         index,
         error_code: 0,
         base_offset: produced.base_offset,
@@ -343,10 +348,10 @@ fn taken(index: i32, produced: &Produced) -> PartitionAnswer<'static> {
     }
 }
 
-fn refused(answer: &mut ProduceAnswer<'_>, error: &PartitionError) -> Result<(), EncodeError> {
+fn refused(answer: &mut ProduceResponseWriter<'_>, error: &PartitionError) -> Result<(), EncodeError> {
     let records: Vec<(i32, String)> =
         error.records.iter().map(|(index, fault)| (*index, fault.to_string())).collect();
-    answer.partition(&PartitionAnswer {
+    answer.partition(&ProducePartitionResult {
         index: error.partition,
         error_code: error.code.code(),
         base_offset: -1,

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use milena_auth::Denied;
 use milena_control::listeners::WantedListeners;
 use milena_crds::listeners::{AuthenticationType, ServedListener};
-use milena_net::{Connection, ConnectionLimits, Entrance, Listener};
+use milena_net::{Connection, ConnectionLimits, Listener, ListenerState};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{Instrument as _, debug, error, info, info_span, warn};
 
@@ -19,7 +19,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// A port that is open.
 struct Port {
-    entrance: Arc<ArcSwap<Entrance>>,
+    entrance: Arc<ArcSwap<ListenerState>>,
     /// No more connections are taken.
     close: watch::Sender<bool>,
 }
@@ -71,7 +71,7 @@ impl Ports {
         while self.tasks.try_join_next().is_some() {}
         let listeners = match &wanted.served {
             Some(served) => served.listeners.clone(),
-            None => vec![Entrance::plain(self.first.port())],
+            None => vec![ListenerState::plain(self.first.port())],
         };
         let ports: Vec<u16> = listeners.iter().map(|listener| listener.port).collect();
         let mut failed = 0;
@@ -106,11 +106,11 @@ impl Ports {
         if let Some(open) = self.open.get(&port) {
             let before = open.entrance.load_full();
             if *before.listener != listener {
-                open.entrance.store(Arc::new(Entrance::new(listener)?.instead_of(&before)));
+                open.entrance.store(Arc::new(ListenerState::new(listener)?.replacing(&before)));
             }
             return Ok(());
         }
-        let entrance = Entrance::new(listener)?;
+        let entrance = ListenerState::new(listener)?;
         let name = entrance.listener.name.clone();
         let address = SocketAddr::new(self.first.ip(), port);
         let socket = match self.bound.iter().position(|bound| bound.address().port() == port) {
@@ -129,7 +129,7 @@ impl Ports {
 /// Takes connections until the port is closed; returns once they have all ended.
 async fn accept(
     listener: Listener,
-    entrance: Arc<ArcSwap<Entrance>>,
+    entrance: Arc<ArcSwap<ListenerState>>,
     broker: Arc<Broker>,
     mut close: watch::Receiver<bool>,
 ) {
@@ -151,7 +151,7 @@ async fn accept(
 fn admit(
     connections: &mut JoinSet<()>,
     connection: Connection,
-    entrance: Arc<Entrance>,
+    entrance: Arc<ListenerState>,
     broker: &Arc<Broker>,
 ) {
     let from = connection.peer().remote;

@@ -11,8 +11,8 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
 };
 use milena_http::ServerConfig;
-use milena_internal::schemas::Question;
-use milena_net::{Connection, Listener, Places};
+use milena_internal::schemas::Request as SchemaRequest;
+use milena_net::{Connection, Listener, PendingConnections};
 use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
 use milena_registry::{Error, Reply};
 use serde_json::json;
@@ -55,8 +55,10 @@ pub async fn serve_schemas(listener: Listener, broker: Answering) {
     let port =
         Arc::new(Port { broker, doors: Doors::default(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
     // Each may hold a head and a short body.
-    let (places, most) =
-        (Places::default(), (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS));
+    let (places, most) = (
+        PendingConnections::default(),
+        (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS),
+    );
     loop {
         let connection = match listener.accept().await {
             Ok(connection) => connection,
@@ -131,7 +133,7 @@ impl Port {
         let mut _turn = if is_long { self.long_bodies.acquire().await.ok() } else { None };
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
         let question =
-            Question { method: head.method.as_str().to_owned(), target, body: read_body(body).await? };
+            SchemaRequest { method: head.method.as_str().to_owned(), target, body: read_body(body).await? };
         if !is_long && milena_schemas::count_json_tokens(question.body.as_bytes()) > SHORT_BODY_TOKENS {
             _turn = self.long_bodies.acquire().await.ok();
         }

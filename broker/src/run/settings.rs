@@ -54,7 +54,7 @@ impl Started {
         Layers {
             own: former.with(&own),
             all: checked(&only(&image.settings.all, is_dynamic)),
-            start: checked(&file).with(&self.given).in_cluster(&image.settings.usual),
+            start: checked(&file).with(&self.given).with_cluster_defaults(&image.settings.usual),
             groups: checked_groups(&image.settings.groups),
         }
     }

@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use kafka_protocol::ResponseError;
-use milena_config::{SchemaDemands, SubjectStrategy};
+use milena_config::{SchemaValidation, SubjectStrategy};
 use milena_node::node::Node;
 use milena_records::{Batch, Record, RecordFault, RecordsError, RefusedRecords};
 use milena_registry::{SchemaId, Strategy};
@@ -52,7 +52,7 @@ impl Schemas {
 pub fn check_records(
     node: &Node,
     replica: &Partition,
-    demands: SchemaDemands,
+    demands: SchemaValidation,
     batch: &Batch<'_>,
     freshness: Freshness,
 ) -> Result<(), PartitionError> {

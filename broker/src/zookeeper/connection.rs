@@ -12,7 +12,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use milena_net::Connection;
 use milena_node::memory::Reservation;
-use milena_zookeeper::{Asked, Client, Code, ConnectionId, MAX_FRAME, PING};
+use milena_zookeeper::{Client, Code, ConnectionId, MAX_FRAME, PING, PendingRequest};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     sync::{mpsc, mpsc::error::TryRecvError},
@@ -27,7 +27,7 @@ const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 const HEAD: usize = 4;
 
 /// A wish on its way.
-type Pending = BoxFuture<'static, (Asked, Result<(), Code>)>;
+type Pending = BoxFuture<'static, (PendingRequest, Result<(), Code>)>;
 
 impl Room {
     /// Serves a connection until one side closes it.
@@ -135,7 +135,7 @@ impl Room {
     }
 
     /// Has the cluster do what a client wants.
-    fn pursue(&self, asked: Asked, from: SocketAddr) -> Pending {
+    fn pursue(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
         let broker = (self.serving)();
         Box::pin(async move {
             let outcome = match broker {

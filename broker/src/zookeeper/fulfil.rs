@@ -13,7 +13,7 @@ use milena_node::{
     topics::TopicRequest,
     trail::{is_made, object_of_brokers, shown},
 };
-use milena_zookeeper::{Assignment, Code, Config, Wish};
+use milena_zookeeper::{Assignment, ClusterChange, Code, Config};
 use tracing::info;
 
 use super::picture::to_settings;
@@ -55,14 +55,16 @@ impl By<'_> {
 ///
 /// # Errors
 /// The closest of ZooKeeper's errors. Its clients are told no more, so that the log says why.
-pub async fn fulfil(node: &Node, wish: &Wish, from: SocketAddr) -> Result<(), Code> {
+pub async fn fulfil(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
     let by = By { node, from };
     let done = match wish {
-        Wish::CreateTopic(name, assignment, config) => create_topic(by, name, assignment, config).await,
-        Wish::GrowTopic(name, assignment) => grow_topic(by, name, assignment).await,
-        Wish::ConfigureTopic(name, config) => configure_topic(by, name, config).await,
-        Wish::ConfigureBrokers(id, config) => configure_brokers(by, *id, config).await,
-        Wish::DeleteTopic(name) => delete_topic(by, name).await,
+        ClusterChange::CreateTopic(name, assignment, config) => {
+            create_topic(by, name, assignment, config).await
+        }
+        ClusterChange::GrowTopic(name, assignment) => grow_topic(by, name, assignment).await,
+        ClusterChange::ConfigureTopic(name, config) => configure_topic(by, name, config).await,
+        ClusterChange::ConfigureBrokers(id, config) => configure_brokers(by, *id, config).await,
+        ClusterChange::DeleteTopic(name) => delete_topic(by, name).await,
     };
     match done {
         Ok(()) => Ok(()),

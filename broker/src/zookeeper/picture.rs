@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_control::{ControlPlane, cluster::ClusterImage};
 use milena_crds::{partition::PartitionState, settings, settings::Config as Settings};
-use milena_net::{Entrance, Peer};
+use milena_net::{ListenerState, Peer};
 use milena_node::advertised::Advertised;
 use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
@@ -33,14 +33,14 @@ impl Cluster for Picture {
         let wanted = self.control.listeners(id).borrow().clone();
         let listeners = match wanted.served {
             Some(served) => served.listeners.clone(),
-            None => vec![Entrance::plain(broker.port)],
+            None => vec![ListenerState::plain(broker.port)],
         };
         let mut endpoints: Vec<Endpoint> = Vec::new();
         for listener in listeners {
             let protocol = listener.security_protocol();
             if endpoints.iter().all(|endpoint| endpoint.protocol != protocol) {
                 // As one is told who comes by that listener.
-                let peer = Peer::by(listener, client.remote, client.local.ip());
+                let peer = Peer::for_listener(listener, client.remote, client.local.ip());
                 let (host, port) = self.advertised.to(&peer, id, broker);
                 endpoints.push(Endpoint { protocol, host, port });
             }
@@ -148,7 +148,7 @@ mod tests {
             tls: Some(tls),
             authentication: Some(ListenerAuthentication::by(AuthenticationType::ServiceAccount)),
             addresses: [(1, address)].into(),
-            ..Entrance::plain(9200)
+            ..ListenerState::plain(9200)
         };
         // Of a protocol's listeners the first one counts.
         let listeners = vec![secure.clone(), ServedListener { port: 9300, ..secure }];

@@ -62,14 +62,14 @@ async fn an_application_is_its_service_account() {
 
     // Tokens for others, the one for the API server among them, open nothing here; nor does one that was changed.
     let for_others = token(&plane, "other").await;
-    assert!(tokens.check(&usual, &for_others).await.unwrap_err().to_string().contains("another audience"));
+    assert!(tokens.check(&usual, &for_others).await.unwrap_err().to_string().contains("wrong audience"));
     assert!(tokens.check(&listener(Some("other")), &for_others).await.is_ok());
     let (signed, _) = first.rsplit_once('.').unwrap();
     let (_, signature) = for_others.rsplit_once('.').unwrap();
     let changed = format!("{signed}.{signature}");
     let before = reviews(&plane).await;
     let refused = tokens.check(&usual, &changed).await.unwrap_err();
-    assert!(refused.to_string().contains("its signature is wrong"), "{refused}");
+    assert!(refused.to_string().contains("invalid signature"), "{refused}");
     assert_eq!(reviews(&plane).await, before, "a forged token costs the API server nothing");
 
     // A ServiceAccount that is gone is nobody, for a broker that has not seen it before.

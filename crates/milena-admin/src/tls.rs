@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use milena_certificates::{Servers, certified_key, read_certificates, read_private_key};
+use milena_certificates::{ServerVerifier, certified_key, read_certificates, read_private_key};
 use rustls::{ClientConfig, RootCertStore, crypto::ring::default_provider, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
@@ -48,14 +48,14 @@ impl Encryption {
 
 /// Returns the server certificate verifier. Returns `None` if the system has no trust store, as in the broker
 /// image; the caller then uses the bundled Mozilla roots.
-fn servers(tls: &Tls) -> Result<Option<Servers>> {
+fn servers(tls: &Tls) -> Result<Option<ServerVerifier>> {
     let wrong = |error: &dyn std::fmt::Display| Error::Setting(format!("ssl.truststore: {error}"));
     let servers = match &tls.authorities {
         Some(pem) => {
             let trusted = read_certificates(pem).map_err(|error| wrong(&error))?;
-            Some(Servers::new(trusted).map_err(|error| wrong(&error))?)
+            Some(ServerVerifier::new(trusted).map_err(|error| wrong(&error))?)
         }
-        None => Servers::new(rustls_native_certs::load_native_certs().certs).ok(),
+        None => ServerVerifier::new(rustls_native_certs::load_native_certs().certs).ok(),
     };
-    Ok(if tls.any_host { servers.map(Servers::of_any_host) } else { servers })
+    Ok(if tls.any_host { servers.map(ServerVerifier::of_any_host) } else { servers })
 }

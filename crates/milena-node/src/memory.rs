@@ -83,7 +83,7 @@ pub struct Budgets {
 /// first other thread begins.
 pub fn respect_limit(given: Option<usize>, brokers: u16) {
     let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
-    milena_system::fit_heaps(limit);
+    milena_system::tune_allocator(limit);
     milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
     let process = OF_THE_PROCESS.get_or_init(|| Budgets::within(limit));
     milena_schemas::limit_memory(process.share(ONE_REQUEST));

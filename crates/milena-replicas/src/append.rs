@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_config::SchemaDemands;
+use milena_config::SchemaValidation;
 use milena_coordinators::{
     Guard, LogRecord,
     transactions::{Marker, Producer},
@@ -80,7 +80,7 @@ impl Partition {
         all: bool,
         version: ProduceVersion,
         guard: Guard,
-        check_schemas: &dyn Fn(SchemaDemands, &Batch<'_>) -> Result<(), PartitionError>,
+        check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
     ) -> Result<Produced, PartitionError> {
         // Reject before validating, because clients retry often while they look for new leaders.
         if !self.is_leader() {

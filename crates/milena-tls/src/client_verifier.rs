@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use milena_certificates::{check_client, check_signature_12, check_signature_13, clearer, is_authority};
+use milena_certificates::{
+    check_client, check_signature_12, check_signature_13, clearer_error, is_authority,
+};
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
     client::danger::HandshakeSignatureValid,
@@ -73,7 +75,7 @@ impl ClientCertVerifier for ClientVerifier {
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         match check_client(shown, &self.trusted, seconds) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
-            Err(why) => Err(clearer(refused, why)),
+            Err(why) => Err(clearer_error(refused, why)),
         }
     }
 

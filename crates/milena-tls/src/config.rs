@@ -166,11 +166,11 @@ mod tests {
                 .unwrap_err()
                 .to_string()
         };
-        assert!(why("", &key, None).contains("no certificate in it"));
-        assert!(why(&cert, &cert, None).contains("no private key in it"));
+        assert!(why("", &key, None).contains("no certificate found"));
+        assert!(why(&cert, &cert, None).contains("no private key found"));
         assert!(why(&cert, &other, None).contains("certificate and key"));
-        assert!(why(&cert, &key, Some("none")).contains("no certificate in it"));
+        assert!(why(&cert, &key, Some("none")).contains("no certificate found"));
         let cut = cert.replace("-----END", "");
-        assert!(why(&cut, &key, None).contains("certificate cannot be read"), "{}", why(&cut, &key, None));
+        assert!(why(&cut, &key, None).contains("certificate is malformed"), "{}", why(&cut, &key, None));
     }
 }

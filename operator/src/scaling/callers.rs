@@ -7,7 +7,7 @@ use hyper::{HeaderMap, StatusCode};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
 use kube::api::PostParams;
 use kube::{Api, Client};
-use milena_certificates::{Clients, read_certificates};
+use milena_certificates::{ClientVerifier, read_certificates};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::credentials::Credentials;
@@ -36,7 +36,7 @@ pub struct User {
 /// The API server's front proxy config: its client certificate, and the headers that identify the user.
 #[derive(Debug)]
 pub struct FrontProxy {
-    clients: Clients,
+    clients: ClientVerifier,
     /// Allowed common names. An empty list allows any name.
     names: Vec<String>,
     user_headers: Vec<String>,
@@ -59,7 +59,7 @@ impl FrontProxy {
         )?;
         let authorities = read_certificates(authorities.as_bytes()).map_err(|error| error.to_string())?;
         Ok(Self {
-            clients: Clients::new(authorities).map_err(|error| error.to_string())?,
+            clients: ClientVerifier::new(authorities).map_err(|error| error.to_string())?,
             names: list("requestheader-allowed-names")?,
             user_headers: list("requestheader-username-headers")?,
             uid_headers: list("requestheader-uid-headers")?,

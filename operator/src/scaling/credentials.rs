@@ -13,7 +13,8 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use milena_certificates::{
-    AnyClient, Authority, Clients, Issued, Servers, certified_key, read_certificates, read_private_key,
+    AnyClient, Authority, ClientVerifier, Issued, ServerVerifier, certified_key, read_certificates,
+    read_private_key,
 };
 use serde_json::json;
 use tokio::sync::watch;
@@ -43,7 +44,7 @@ pub struct Credentials {
     pub server: Arc<ServerConfig>,
     /// Client config for connections to the leader.
     pub client: Arc<ClientConfig>,
-    pub replicas: Clients,
+    pub replicas: ClientVerifier,
     pub front_proxy: FrontProxy,
 }
 
@@ -184,12 +185,12 @@ fn sign(
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Servers::new(trusted.clone())?))
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted.clone())?))
         .with_client_cert_resolver(shown(authority.sign_user(MANAGER, now)?)?);
     Ok(Credentials {
         server: server.into(),
         client: client.into(),
-        replicas: Clients::new(trusted)?,
+        replicas: ClientVerifier::new(trusted)?,
         front_proxy,
     })
 }

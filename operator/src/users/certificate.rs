@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use milena_certificates::{Authority, judge_authorities};
+use milena_certificates::{Authority, parse_ca_bundle};
 use milena_crds::KafkaUser;
 
 use super::decide::{Trouble, common_name, has_good_certificate};
@@ -57,7 +57,7 @@ pub async fn make(
 /// Returns whether a restored Secret is valid for this user. An earlier KafkaUser of the same name may have
 /// had a different user name.
 fn is_still_good(secret: &Secret, common_name: &str, authority: &Authority) -> bool {
-    let shown = text(secret, "user.crt").and_then(|text| judge_authorities(&text).ok()?.into_iter().next());
+    let shown = text(secret, "user.crt").and_then(|text| parse_ca_bundle(&text).ok()?.into_iter().next());
     has_good_certificate(&Known::of(&secret.metadata), Some(&mark(authority)), unix_time())
         && shown.is_some_and(|shown| shown.subject.strip_prefix("CN=") == Some(common_name))
 }

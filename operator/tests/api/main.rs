@@ -25,7 +25,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use milena_certificates::{Authority, judge};
+use milena_certificates::{Authority, validate_server_certificate};
 use milena_crds::KafkaCluster;
 use milena_crds::listeners::{LISTENERS_KEY, ServedListener, ServedListeners};
 use milena_test_support::control_plane::{self, ControlPlane};
@@ -119,7 +119,7 @@ impl World<'_> {
         ]))
         .await;
         let pods = self.served("pods", |_| true).await.tls.unwrap();
-        let given = judge(&pods.certificate, &pods.key, now()).unwrap();
+        let given = validate_server_certificate(&pods.certificate, &pods.key, now()).unwrap();
         assert!(given.names.iter().any(|name| name == "demo-bootstrap.default.svc"), "{:?}", given.names);
         let maps: Api<ConfigMap> = Api::default_namespaced(self.plane.client.clone());
         let trusted = until("clients find the authority's certificate", async || {
@@ -147,7 +147,10 @@ impl World<'_> {
         .await;
         self.put("mine", &one.certificate, &two.key).await;
         let message = self.trouble("CertificateRefused").await;
-        assert!(message.contains("another certificate") && message.contains("stays in use"), "{message}");
+        assert!(
+            message.contains("does not match the certificate") && message.contains("stays in use"),
+            "{message}"
+        );
         let still = self.served("mine", |_| true).await.tls.unwrap();
         assert_eq!((still.certificate, still.key), (two.certificate, two.key));
         // What is edited by hand is put back.
@@ -181,7 +184,10 @@ impl World<'_> {
         assert_eq!((external.addresses[&2].host.as_str(), external.addresses[&2].port), ("lb.example", 9097));
         let shown = external.tls.unwrap();
         assert!(
-            judge(&shown.certificate, &shown.key, now()).unwrap().names.contains(&"lb.example".to_owned())
+            validate_server_certificate(&shown.certificate, &shown.key, now())
+                .unwrap()
+                .names
+                .contains(&"lb.example".to_owned())
         );
         until("clients are told where to begin", async || {
             let listeners = self.clusters().get("demo").await.unwrap().status?.listeners;

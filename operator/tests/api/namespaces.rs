@@ -240,8 +240,7 @@ async fn names_of_users_are_not_taken_over(world: &World) {
     world.user("shop/carol", json!({ "authentication": tls })).await;
     world.told(USER, "shop/carol", "Ready").await;
     let shown =
-        milena_certificates::judge_authorities(&world.secret("shop/carol", "user.crt").await.unwrap())
-            .unwrap();
+        milena_certificates::parse_ca_bundle(&world.secret("shop/carol", "user.crt").await.unwrap()).unwrap();
     assert_eq!(shown[0].subject, "CN=carol");
     assert_eq!(
         world.secret("shop/carol", "bootstrap.servers").await.unwrap(),

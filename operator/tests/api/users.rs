@@ -99,7 +99,7 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let kept = world.secrets.get("demo-ca").await.unwrap();
     let authority =
         Authority::read(&text(&secret, "ca.crt").unwrap(), &text(&kept, "ca.key").unwrap()).unwrap();
-    let shown = milena_certificates::judge_authorities(&text(&secret, "user.crt").unwrap()).unwrap();
+    let shown = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
     assert!(authority.has_signed(&shown[0]) && shown[0].subject == "CN=carol");
 
     // What kafka-acls.sh makes for a ServiceAccount needs nothing; nor does a Secret of another program get lost.

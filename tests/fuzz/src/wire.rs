@@ -11,8 +11,8 @@ use milena_internal::{
     Endpoint, Introduction, IntroductionResponse, Request, disk_topics, known_states, log_ends,
 };
 use milena_protocol::{
-    ApiKey, FetchAnswer, FetchedPartition, FetchedTopic, FramePiece, LeaderEndpoint, ProduceRequest, Records,
-    RequestHead,
+    ApiKey, FetchResponseData, FetchedPartition, FetchedTopic, FramePiece, LeaderEndpoint, ProduceRequest,
+    Records, RequestHead,
 };
 use milena_records::{
     Batch, Batches, Compression, MessageFormat, ProduceRules, down_convert, up_convert, validate_produce,
@@ -85,10 +85,10 @@ pub fn fetch_answer(input: &[u8]) {
     }
 }
 
-fn any_answer(from: &mut Bytes) -> FetchAnswer {
+fn any_answer(from: &mut Bytes) -> FetchResponseData {
     let topics = from.try_get_u8().unwrap_or_default() % 5;
     let endpoints = from.try_get_u8().unwrap_or_default() % 3;
-    FetchAnswer {
+    FetchResponseData {
         error_code: from.try_get_i16().unwrap_or_default(),
         session_id: from.try_get_i32().unwrap_or_default(),
         topics: (0..topics).map(|_| any_topic(from)).collect(),

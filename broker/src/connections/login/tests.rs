@@ -60,7 +60,7 @@ impl Scene {
             serde_json::from_value(json!({"name": "test", "port": 9, "authentication": authentication}))
                 .unwrap();
         let (client, server) = pair().await;
-        let server = server.came_by(&Arc::new(listener), &Addresses::default());
+        let server = server.with_listener(&Arc::new(listener), &Addresses::default());
         let (broker, stop) = (self.broker.clone(), watch::Sender::new(false));
         tokio::spawn(async move {
             let served = client::serve(server, broker, stop.subscribe()).await;

@@ -70,15 +70,16 @@ async fn listeners_are_opened_changed_and_closed_while_the_others_go_on() {
         let served = Some(Arc::new(ServedListeners { listeners }));
         control.set_listeners(0, WantedListeners { served, refused: None });
     };
-    let with_tls = |tls| ServedListener { name: "tls".to_owned(), tls: Some(tls), ..Entrance::plain(free) };
+    let with_tls =
+        |tls| ServedListener { name: "tls".to_owned(), tls: Some(tls), ..ListenerState::plain(free) };
     let (old, old_authority) = certificate();
-    want(vec![Entrance::plain(first), with_tls(old)]);
+    want(vec![ListenerState::plain(first), with_tls(old)]);
     let before = encrypted(free, &old_authority).await.unwrap();
     assert!(answers(&before).await && answers(&plain).await);
 
     // A new certificate: for who comes from now on.
     let (new, new_authority) = certificate();
-    want(vec![Entrance::plain(first), with_tls(new.clone())]);
+    want(vec![ListenerState::plain(first), with_tls(new.clone())]);
     let renewed = async { while encrypted(free, &new_authority).await.is_err() {} };
     tokio::time::timeout(TEST_TIMEOUT, renewed).await.unwrap();
     assert!(answers(&before).await);

@@ -10,9 +10,9 @@ use std::{
 use milena_auth::Denied;
 use milena_control::cluster::Users;
 use milena_crds::listeners::{AuthenticationType, ServedListener, ServedListeners};
-use milena_net::{Connection, Entrance, Peer};
+use milena_net::{Connection, ListenerState, Peer};
 use milena_node::{auth::Requester, node::Node};
-use milena_tls::{config::server_config_for_all, rustls::ServerConfig};
+use milena_tls::{config::server_config_with_optional_client_auth, rustls::ServerConfig};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -52,7 +52,7 @@ impl Doors {
 impl Door {
     fn new(node: &Node, served: Option<Arc<ServedListeners>>) -> Door {
         let mut listeners =
-            served.as_ref().map_or_else(|| vec![Entrance::plain(0)], |it| it.listeners.clone());
+            served.as_ref().map_or_else(|| vec![ListenerState::plain(0)], |it| it.listeners.clone());
         listeners.retain(|listener| crate::schemas::port(node, &listener.name).is_some());
         let mut door = Door { served, listeners, tls: None };
         let clients =
@@ -60,8 +60,12 @@ impl Door {
         let shown = door.listeners.iter().find_map(|listener| listener.tls.as_ref());
         // The control plane has tried them already.
         door.tls = shown.and_then(|tls| {
-            server_config_for_all(tls.certificate.as_bytes(), tls.key.as_bytes(), clients.map(str::as_bytes))
-                .ok()
+            server_config_with_optional_client_auth(
+                tls.certificate.as_bytes(),
+                tls.key.as_bytes(),
+                clients.map(str::as_bytes),
+            )
+            .ok()
         });
         door
     }
@@ -166,7 +170,7 @@ impl Visitor {
             .await
         {
             Ok(admitted) => {
-                let user = Peer::by(admitted.listener.clone(), peer.remote, peer.local.ip());
+                let user = Peer::for_listener(admitted.listener.clone(), peer.remote, peer.local.ip());
                 user.principal.store(Arc::new(admitted.principal));
                 if admitted.listener.authentication.is_some() {
                     broker.logins.admit(&user, mechanism);
@@ -180,8 +184,12 @@ impl Visitor {
             Err(denied) if authorization.is_none() && !has_certificate => Err(denied),
             Err(denied) => {
                 let named =
-                    ServedListener { name: "registry".to_owned(), ..Entrance::plain(peer.local.port()) };
-                broker.logins.refuse(&Peer::by(named, peer.remote, peer.local.ip()), mechanism, &denied);
+                    ServedListener { name: "registry".to_owned(), ..ListenerState::plain(peer.local.port()) };
+                broker.logins.refuse(
+                    &Peer::for_listener(named, peer.remote, peer.local.ip()),
+                    mechanism,
+                    &denied,
+                );
                 // At a time that says nothing of how long the check has taken.
                 delay.await;
                 Err(denied)

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use milena_certificates::judge;
+use milena_certificates::validate_server_certificate;
 use milena_control::{
     embedded::{Embedded, manifest::Manifest},
     listeners::{WantedListeners, check},
@@ -232,7 +232,7 @@ impl Listeners {
             }
             None => self.certificates.current(now)?,
         };
-        judge(&certificate, &key, now)
+        validate_server_certificate(&certificate, &key, now)
             .map_err(|why| format!("the certificate of listener {} cannot be used: {why}", listener.name))?;
         let asks = listener.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls);
         let client_authorities = if asks {

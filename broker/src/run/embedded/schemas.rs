@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use milena_control::{ControlPlane as _, embedded::Embedded};
 use milena_crds::{listeners::ServedListener, names::SCHEMAS_PORT};
-use milena_net::{Entrance, Listener};
+use milena_net::{Listener, ListenerState};
 
 use crate::{cli::Cli, run::listen_schemas};
 
@@ -50,5 +50,5 @@ pub fn tell(cli: &Cli, embedded: &Embedded, first: i32) -> String {
 
 fn kafka_listeners(embedded: &Embedded, broker: i32) -> Vec<ServedListener> {
     let served = embedded.listeners(broker).borrow().served.clone();
-    served.map_or_else(|| vec![Entrance::plain(0)], |served| served.listeners.clone())
+    served.map_or_else(|| vec![ListenerState::plain(0)], |served| served.listeners.clone())
 }

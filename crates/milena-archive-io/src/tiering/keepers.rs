@@ -13,7 +13,7 @@ use milena_control::cluster::OBJECT_STORAGE;
 use milena_crds::partition::PartitionKey;
 use milena_node::{node::Node, retention};
 use milena_replicas::{Partition, clock};
-use milena_storage::{TierConfig, clock::believed};
+use milena_storage::{TierConfig, clock::trusted_now_ms};
 use tokio::{
     task::{JoinHandle, block_in_place, yield_now},
     time::{MissedTickBehavior, interval, sleep, timeout},
@@ -195,7 +195,7 @@ impl Watched {
             i64::try_from(since.elapsed().as_millis()).is_ok_and(|waited_ms| waited_ms >= longest_ms);
         let is_beyond_retention = || {
             let is_old = |newest_ms: i64| {
-                believed(clock::now_ms()).saturating_sub(newest_ms) > tier.local_retention_ms
+                trusted_now_ms(clock::now_ms()).saturating_sub(newest_ms) > tier.local_retention_ms
             };
             tier.local_retention_bytes == 0
                 || (tier.local_retention_ms >= 0
@@ -251,7 +251,7 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
 fn policy(node: &Node, replica: &Partition) -> Policy {
     let (broker, topic) = (node.config(), replica.config());
     // Records that the bucket has are no reason to refuse new ones.
-    let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_short_of_room() && replica.lies_in(dir));
+    let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_low_on_space() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
     // A restored topic may not have its settings yet, and the retention of a mirrored one is its source's.
     let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
@@ -267,7 +267,7 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
         copies_borrowed: Storage::of(node).is_some_and(|storage| storage.is_restored()),
         cleaner: (broker.cleaner_enabled && broker.cleaner_threads > 0)
             .then(|| retention::cleaner_limits(&broker)),
-        now_ms: believed(clock::now_ms()),
+        now_ms: trusted_now_ms(clock::now_ms()),
     }
 }
 

@@ -79,7 +79,7 @@ impl Index {
             let batch = batch?;
             batch.verify_crc()?;
             end = Some(batch.header.next_offset());
-            newest_ms = newest_ms.max(batch.timed_header().max_timestamp);
+            newest_ms = newest_ms.max(batch.corrected_header().max_timestamp);
         }
         let Some(end) = end else { return Ok(None) };
         let (position, bytes) = (self.bytes(), u32::try_from(batches.len()).unwrap_or(u32::MAX));

@@ -110,7 +110,7 @@ impl ArchivedLog {
         let mut flow = ControlFlow::Continue(());
         aside(|| {
             let batches = Batches::new(&bytes).map_while(Result::ok);
-            for batch in batches.filter(|batch| batch.timed_header().max_timestamp >= time_ms) {
+            for batch in batches.filter(|batch| batch.corrected_header().max_timestamp >= time_ms) {
                 let leader_epoch = Some(batch.header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
                 let read = batch.each_record(MAX_LENGTH, |record| {
                     if offsets.contains(&record.offset) && record.timestamp >= time_ms {

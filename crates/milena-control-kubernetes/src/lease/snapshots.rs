@@ -4,7 +4,9 @@ use std::{fmt, sync::Arc};
 
 use k8s_openapi::{api::coordination::v1::Lease, jiff::Timestamp};
 use milena_crds::{names, partition::Generation};
-use milena_storage::{LastLife, LogDir, LogDirs, PutBack, StorageError, Whereabouts, WitnessCheck};
+use milena_storage::{
+    LastIncarnation, LogDir, LogDirs, SnapshotRestore, StorageError, VolumeContinuity, WitnessCheck,
+};
 
 use super::record::{epoch, is_released, later_life};
 
@@ -16,7 +18,7 @@ const COUNTED_FROM: i64 = 1_767_225_600;
 /// What a start has found in the data directories.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
-    last: LastLife,
+    last: LastIncarnation,
     generation: Generation,
     /// The generation is a new one already, because of a [`Snapshot`].
     is_distrusted: bool,
@@ -27,7 +29,7 @@ pub struct Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// What is known of the lives since.
-    pub since: PutBack,
+    pub since: SnapshotRestore,
     evidence: Evidence,
 }
 
@@ -112,13 +114,13 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 impl Found {
     /// In these directories, which have that generation.
     pub fn new(dirs: &LogDirs, generation: Generation) -> Found {
-        let last = dirs.last_life();
+        let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
             // The process of an earlier release kept no witness, and an upgrade must not take a killed broker out of the ISR.
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
-        Found { last, generation, is_distrusted: dirs.were_put_back(), witness }
+        Found { last, generation, is_distrusted: dirs.were_restored(), witness }
     }
 
     /// Returns whether the witness shows that the data is complete.
@@ -133,12 +135,12 @@ impl Found {
 
     /// Whether the files are others than those that the last life wrote.
     pub fn is_copy(&self) -> bool {
-        self.last.whereabouts == Whereabouts::Copied
+        self.last.whereabouts == VolumeContinuity::Copied
     }
 
     /// Compares it with the Lease that earlier lives have left, if there is one.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
-        let LastLife { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
+        let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(Noted::of);
         let mark = noted.as_ref().map(|noted| noted.mark);
         let is_of_last_life = lease.is_some_and(|lease| epoch(lease) == last_epoch);
@@ -149,10 +151,10 @@ impl Found {
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
-            Whereabouts::Stayed => false,
-            Whereabouts::Unknown => !vouches,
+            VolumeContinuity::Stayed => false,
+            VolumeContinuity::Unknown => !vouches,
             // It may be of the last second, of which the Lease had not heard.
-            Whereabouts::Copied => !vouches || !clean,
+            VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
             own.and_then(|lease| annotation(lease, names::LOG_GENERATION)?.parse::<Generation>().ok());
@@ -187,14 +189,15 @@ impl Found {
                 .try_into()
                 .unwrap_or(0),
         };
-        let since = PutBack { epoch: later.unwrap_or(last_epoch), mark: mark.unwrap_or(0), unclean_starts };
+        let since =
+            SnapshotRestore { epoch: later.unwrap_or(last_epoch), mark: mark.unwrap_or(0), unclean_starts };
         Some(Snapshot { since, evidence })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use Whereabouts::{Copied, Stayed, Unknown};
+    use VolumeContinuity::{Copied, Stayed, Unknown};
     use k8s_openapi::api::coordination::v1::LeaseSpec;
 
     use super::*;
@@ -212,8 +215,8 @@ mod tests {
     }
 
     /// Of broker epoch 4, with mark 10.
-    fn found(clean: bool, whereabouts: Whereabouts) -> Found {
-        let last = LastLife { epoch: 4, mark: 10, clean, whereabouts };
+    fn found(clean: bool, whereabouts: VolumeContinuity) -> Found {
+        let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
         Found { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }

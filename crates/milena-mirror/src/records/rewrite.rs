@@ -61,7 +61,7 @@ impl Writer<'_> {
             matches!(record.key, Some([_, _, 0, 0 | 1, ..])) && record.value != Some(&MARKER_VALUE[..])
         });
         let Some(marker) = marker else { return self.put(batch.bytes) };
-        let mut rebuilt = BatchBuilder::rest_of(&batch.header)?;
+        let mut rebuilt = BatchBuilder::from_original(&batch.header)?;
         rebuilt.append_at(marker.offset, marker.timestamp, marker.key, Some(&MARKER_VALUE), &[])?;
         self.put(&rebuilt.build()?)
     }

@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use milena_auth::{Allowance, Principal};
+use milena_auth::{Principal, TokenBucket};
 use milena_control::{
     cluster::Users,
     quotas::{Quota, limit},
@@ -49,7 +49,7 @@ struct Shared {
 }
 
 #[derive(Debug)]
-struct Rate(Mutex<Allowance>);
+struct Rate(Mutex<TokenBucket>);
 
 /// What the client of a connection may use; found out anew where something has changed.
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ impl Shared {
             self.forget(now);
             self.look_at = 2 * self.rates.len().max(32);
         }
-        let rate = Arc::new(Rate(Mutex::new(Allowance::new(value, WINDOW, now))));
+        let rate = Arc::new(Rate(Mutex::new(TokenBucket::new(value, WINDOW, now))));
         self.rates.insert(key, rate.clone());
         rate
     }

@@ -17,7 +17,9 @@ use arc_swap::ArcSwapOption;
 use kafka_protocol::ResponseError;
 use milena_auth::{
     Principal,
-    acl::{ANY_NAME, AclOperation, AclResourceType, Binding, OfUser, Operations, Verdict, user_of_principal},
+    acl::{
+        ANY_NAME, AclOperation, AclResourceType, Binding, Operations, UserAcls, Verdict, user_of_principal,
+    },
 };
 use milena_control::{Refusal, cluster::Users};
 use milena_coordinators::groups::consumer::Viewer;
@@ -62,7 +64,7 @@ struct Limited {
     principal: Arc<Principal>,
     address: SocketAddr,
     trail: Arc<Trail>,
-    rules: OfUser,
+    rules: UserAcls,
     is_super: bool,
     granted: Option<Arc<Granted>>,
 }

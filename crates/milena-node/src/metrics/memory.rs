@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use milena_net::News;
+use milena_net::LogLimiter;
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
@@ -17,7 +17,7 @@ pub struct MemoryMetrics {
     used: Family<BudgetLabel, Gauge>,
     limit: Family<BudgetLabel, Gauge>,
     refusals: Family<BudgetLabel, Counter>,
-    warnings: News,
+    warnings: LogLimiter,
 }
 
 impl MemoryMetrics {

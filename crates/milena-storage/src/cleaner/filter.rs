@@ -132,7 +132,7 @@ impl Filter<'_> {
         if left == self.retained.len() && !begins_horizon {
             return Ok(Retained::All);
         }
-        let mut builder = BatchBuilder::rest_of(header)?;
+        let mut builder = BatchBuilder::from_original(header)?;
         if begins_horizon {
             builder = builder.delete_horizon(self.new_horizon());
         }
@@ -171,7 +171,7 @@ impl Filter<'_> {
 
     /// Returns the same control record in a batch that has a delete horizon.
     fn with_horizon(&self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
-        let mut builder = BatchBuilder::rest_of(&batch.header)?.delete_horizon(self.new_horizon());
+        let mut builder = BatchBuilder::from_original(&batch.header)?.delete_horizon(self.new_horizon());
         for record in &batch.records(MAX_DECOMPRESSED)? {
             append(&mut builder, &record?)?;
         }

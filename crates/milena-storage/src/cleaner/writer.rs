@@ -39,7 +39,7 @@ impl Writer {
 
     pub(super) fn put(&mut self, batch: &[u8], meter: &mut IoMeter<'_>) -> Result<(), StorageError> {
         let position = self.written.saturating_add(to_u64(self.buffer.len()));
-        let header = Batch::parse(batch)?.timed_header();
+        let header = Batch::parse(batch)?.corrected_header();
         if !self.index.add(&Scanned { position, header }) {
             let reason = format!("offset {} is too far from the base offset", header.last_offset());
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });

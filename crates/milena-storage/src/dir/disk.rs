@@ -45,7 +45,7 @@ impl Disk {
         let path = path.to_path_buf();
         Ok(Arc::new(Disk {
             path,
-            supports_syncfs: milena_system::syncs_tell_of_lost_writes(&root),
+            supports_syncfs: milena_system::sync_reports_write_errors(&root),
             written: AtomicBool::new(false),
             root,
             opened: Instant::now(),

@@ -204,7 +204,7 @@ impl Log {
             let batch = batch?;
             // A leader that runs an older release may not have checked the header's timestamp against the
             // records.
-            let (header, len) = (&batch.timed_header(), to_u64(batch.bytes.len()));
+            let (header, len) = (&batch.corrected_header(), to_u64(batch.bytes.len()));
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());
             }

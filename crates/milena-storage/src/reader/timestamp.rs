@@ -130,7 +130,7 @@ fn find_in(
 ) -> Result<Option<TimestampOffset>, StorageError> {
     let mut scan = segment.scan(position, segment.size())?;
     while let Some(batch) = scan.next_header()? {
-        let is_older = batch.header.max_timestamp < timestamp && !batch.header.has_doubtful_time();
+        let is_older = batch.header.max_timestamp < timestamp && !batch.header.has_unverified_max_timestamp();
         if is_older || batch.header.last_offset() < from {
             continue;
         }

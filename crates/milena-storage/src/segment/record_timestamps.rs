@@ -61,7 +61,7 @@ impl Segment {
     }
 
     fn newest_of(&self, batch: &Scanned) -> Result<i64, StorageError> {
-        if !batch.header.has_doubtful_time() {
+        if !batch.header.has_unverified_max_timestamp() {
             return Ok(batch.header.max_timestamp);
         }
         let bytes = self.read_batch(batch)?;

@@ -29,7 +29,7 @@ pub(crate) struct Scanned {
 impl Scanned {
     /// Replaces the header's maximum timestamp with that of the records if it is evidently wrong.
     pub(crate) fn timed(self, bytes: &[u8]) -> Scanned {
-        Scanned { header: Batch { header: self.header, bytes }.timed_header(), ..self }
+        Scanned { header: Batch { header: self.header, bytes }.corrected_header(), ..self }
     }
 
     /// Returns the position after the batch.
@@ -135,7 +135,7 @@ impl Scan {
     /// evidently wrong.
     pub(crate) fn next_timed(&mut self) -> Result<Option<Scanned>, StorageError> {
         let Some(mut scanned) = self.peek()? else { return Ok(None) };
-        if scanned.header.has_wrong_time() {
+        if scanned.header.has_invalid_max_timestamp() {
             let len = scanned.header.size_in_bytes();
             self.fill(len)?;
             if let Some(bytes) = self.bytes(scanned.position, len) {

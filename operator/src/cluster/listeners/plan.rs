@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Secret;
-use milena_certificates::{Authority, judge, judge_authorities};
+use milena_certificates::{Authority, parse_ca_bundle, validate_server_certificate};
 use milena_crds::cluster::ListenerStatus;
 use milena_crds::listeners::{
     AuthenticationType, CertificateAndKeySecret, CertificateSecret, HostPort, Listener,
@@ -174,7 +174,9 @@ fn signed_here(cluster: &Resolved, material: &Material<'_>, plan: &mut Plan) -> 
     let in_use =
         material.before.into_iter().flat_map(|before| &before.listeners).filter_map(|one| one.tls.as_ref());
     for tls in in_use {
-        let Ok(given) = judge(&tls.certificate, &tls.key, material.now) else { continue };
+        let Ok(given) = validate_server_certificate(&tls.certificate, &tls.key, material.now) else {
+            continue;
+        };
         let has_names = names.iter().all(|name| given.names.contains(name));
         let renewal = given.validity.renewal();
         if authority.has_signed(&given) && has_names && renewal > material.now {
@@ -234,7 +236,7 @@ fn from_secret(
         .ok_or_else(|| format!("there is no Secret {name}: create it with a certificate and its key"))?;
     let entry = |key: &str| text(secret, key).ok_or_else(|| format!("the Secret {name} has no key {key}"));
     let (certificate, key) = (entry(&own.certificate)?, entry(&own.key)?);
-    let given = judge(&certificate, &key, material.now)
+    let given = validate_server_certificate(&certificate, &key, material.now)
         .map_err(|why| format!("invalid certificate in the Secret {name}: {why}"))?;
     if given.validity.end - material.now < WARNING {
         let message = format!(
@@ -297,7 +299,7 @@ fn trusted(listener: &Listener, material: &Material<'_>, plan: &mut Plan) -> Res
         let found = match secret.map(|secret| text(secret, certificate)) {
             None => Err(format!("there is no Secret {secret_name}")),
             Some(None) => Err(format!("the Secret {secret_name} has no key {certificate}")),
-            Some(Some(text)) => match judge_authorities(&text) {
+            Some(Some(text)) => match parse_ca_bundle(&text) {
                 Ok(_) => Ok(text),
                 Err(why) => Err(format!("invalid certificates in the Secret {secret_name}: {why}")),
             },

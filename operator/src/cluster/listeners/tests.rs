@@ -2,7 +2,7 @@
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Secret, Service};
-use milena_certificates::{Authority, judge};
+use milena_certificates::{Authority, validate_server_certificate};
 use milena_crds::listeners::{HostPort, ServedListener, ServedListeners, ServerCertificate};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ fn cluster(listeners: Value) -> Resolved {
 }
 
 fn names(shown: &ServerCertificate) -> Vec<String> {
-    judge(&shown.certificate, &shown.key, NOW).unwrap().names
+    validate_server_certificate(&shown.certificate, &shown.key, NOW).unwrap().names
 }
 
 fn reasons(plan: &Plan) -> Vec<&str> {
@@ -185,7 +185,7 @@ fn a_certificate_that_cannot_be_used_leaves_the_one_before() {
     let user = company.sign_user("alice", NOW).unwrap();
     for (certificate, key, says) in [
         ("nonsense", good.key.as_str(), "BEGIN CERTIFICATE"),
-        (&good.certificate, &user.key, "another certificate"),
+        (&good.certificate, &user.key, "does not match the certificate"),
         (&user.certificate, &user.key, "serverAuth"),
     ] {
         clusters.put("mine", certificate, key);

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt as _};
 use milena_auth::scram::{Decoys, is_password};
-use milena_certificates::{Authority, judge};
+use milena_certificates::{Authority, validate_server_certificate};
 use milena_crds::credentials::UserCredentials;
 use milena_crds::listeners::{LISTENERS_KEY, ServedListeners};
 use milena_crds::names;
@@ -186,7 +186,7 @@ impl Space {
             let served: ServedListeners =
                 serde_json::from_str(&read("demo-listeners", LISTENERS_KEY).await?).unwrap();
             let tls = served.listeners.into_iter().find(|one| one.name == "words")?.tls?;
-            let shown = judge(&tls.certificate, &tls.key, crate::now()).unwrap();
+            let shown = validate_server_certificate(&tls.certificate, &tls.key, crate::now()).unwrap();
             let trusted = self.get("ConfigMap", "demo-ca").await?;
             let is_served = authority.has_signed(&shown)
                 && shown.names.contains(&format!("demo-bootstrap.{}.svc", self.name))

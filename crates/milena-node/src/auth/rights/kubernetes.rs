@@ -19,8 +19,8 @@ use kube::core::ObjectMeta;
 use milena_auth::{
     Principal,
     acl::{
-        AclOperation, AclPatternType, AclPermission, AclResourceType, Answers, Binding, CLUSTER_NAME,
-        Question,
+        AccessReview, AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME,
+        RbacCache,
     },
 };
 use parking_lot::{Mutex, RwLock};
@@ -47,7 +47,7 @@ const LOOKS: Duration = Duration::from_secs(1);
 
 /// Whom the questions go to; answers whether the user may.
 pub type Reviewer =
-    Arc<dyn Fn(&Principal, &Question) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
+    Arc<dyn Fn(&Principal, &AccessReview) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
 
 /// The API server, and what it has said.
 pub struct Kubernetes {
@@ -63,7 +63,7 @@ pub struct Kubernetes {
 /// What the API server lets one user do.
 pub struct Granted {
     principal: Principal,
-    answers: RwLock<Answers>,
+    answers: RwLock<RbacCache>,
     /// Counts answers that were other ones before.
     changes: AtomicU64,
     /// Many connections of one user have the same questions.
@@ -81,7 +81,7 @@ impl Kubernetes {
     /// Asks the API server about rights in that namespace. Its answers are kept in that folder, too.
     pub fn new(client: ApiClient, namespace: &str, folder: &Path) -> Arc<Kubernetes> {
         let namespace = namespace.to_owned();
-        let reviewer = move |principal: &Principal, question: &Question| {
+        let reviewer = move |principal: &Principal, question: &AccessReview| {
             let (client, review) = (client.clone(), review(&namespace, principal, question));
             async move { Ok(client.review(&review).await?.status.is_some_and(|status| status.allowed)) }
                 .boxed()
@@ -118,7 +118,7 @@ impl Kubernetes {
     }
 
     /// The API server's answer. While it gives none it is not asked again and again.
-    async fn review(&self, principal: &Principal, question: &Question) -> Result<bool, String> {
+    async fn review(&self, principal: &Principal, question: &AccessReview) -> Result<bool, String> {
         if self.silent_until.lock().is_some_and(|until| Instant::now() < until) {
             return Err("it has just not answered".to_owned());
         }
@@ -132,7 +132,7 @@ impl Kubernetes {
     pub fn allowed(&self) -> Vec<Binding> {
         let users: Vec<Arc<Granted>> = self.users.lock().values().cloned().collect();
         let of_user = |granted: Arc<Granted>| {
-            let allowed: Vec<Question> = granted.answers.read().allowed().collect();
+            let allowed: Vec<AccessReview> = granted.answers.read().allowed().collect();
             allowed.into_iter().map(move |question| binding(granted.principal.name(), &question))
         };
         users.into_iter().flat_map(of_user).collect()
@@ -201,7 +201,7 @@ impl Granted {
         self.answers.write().need(operation, kind, asked.begun.elapsed());
         let of_all = self.answers.read().open_of_all(operation, kind);
         self.ask_all(of_all).await;
-        let of_some: Vec<Question> = {
+        let of_some: Vec<AccessReview> = {
             let answers = self.answers.read();
             let names = names.iter().take(MOST_NAMES);
             names.flat_map(|name| answers.open_of_one(operation, kind, name)).collect()
@@ -209,13 +209,13 @@ impl Granted {
         self.ask_all(of_some).await;
     }
 
-    async fn ask_all(&self, questions: Vec<Question>) {
+    async fn ask_all(&self, questions: Vec<AccessReview>) {
         let answers = stream::iter(questions).map(|question| async move { self.ask(&question).await });
         // What was never answered stays unknown, and is not allowed until it is.
         answers.buffer_unordered(AT_A_TIME).for_each(|_| async {}).await;
     }
 
-    async fn ask(&self, question: &Question) -> Result<(), String> {
+    async fn ask(&self, question: &AccessReview) -> Result<(), String> {
         let asked = self.asked.upgrade().ok_or("the broker stops")?;
         let (memory, user) = (&asked.memory, self.principal.name());
         let answer = asked.review(&self.principal, question).await;
@@ -235,7 +235,7 @@ impl Granted {
 }
 
 /// The same as an access control list would say it.
-fn binding(user: &str, question: &Question) -> Binding {
+fn binding(user: &str, question: &AccessReview) -> Binding {
     let name = match (&question.name, question.kind) {
         (Some(name), _) => name,
         (None, AclResourceType::Cluster) => CLUSTER_NAME,
@@ -252,7 +252,7 @@ fn binding(user: &str, question: &Question) -> Binding {
     }
 }
 
-fn review(namespace: &str, principal: &Principal, question: &Question) -> LocalSubjectAccessReview {
+fn review(namespace: &str, principal: &Principal, question: &AccessReview) -> LocalSubjectAccessReview {
     let attributes = ResourceAttributes {
         group: Some(GROUP.to_owned()),
         resource: Some(resource(question.kind).to_owned()),

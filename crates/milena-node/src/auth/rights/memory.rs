@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use milena_auth::acl::{LastAnswer, LastAnswers, Question};
+use milena_auth::acl::{AccessReview, SavedGrant, SavedGrants};
 use milena_control::private_file;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -18,7 +18,7 @@ const MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// What is remembered of all users.
 pub struct Memory {
     file: PathBuf,
-    answers: Mutex<LastAnswers>,
+    answers: Mutex<SavedGrants>,
     is_new: AtomicBool,
 }
 
@@ -26,7 +26,7 @@ impl Memory {
     /// What that file has.
     pub fn of(file: PathBuf) -> Memory {
         let kept = private_file::read(&file, MAX_BYTES).and_then(|found| {
-            let kept: Option<Vec<LastAnswer>> =
+            let kept: Option<Vec<SavedGrant>> =
                 found.map(|found| serde_json::from_slice(&found)).transpose()?;
             Ok(kept.unwrap_or_default())
         });
@@ -39,12 +39,12 @@ impl Memory {
     }
 
     /// Whether this was allowed when it was asked last.
-    pub fn allows(&self, user: &str, question: &Question) -> bool {
+    pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.answers.lock().allows(user, question)
     }
 
     /// Notes what the API server has just said.
-    pub fn note(&self, user: &str, question: &Question, allowed: bool) {
+    pub fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
         let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() / 3600);
         if self.answers.lock().note(user, question, allowed, hour) {
             self.is_new.store(true, Ordering::Release);

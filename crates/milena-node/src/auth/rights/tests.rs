@@ -1,7 +1,7 @@
 use std::{collections::BTreeSet, path::Path, sync::atomic::AtomicUsize};
 
 use futures::FutureExt as _;
-use milena_auth::acl::{AclPatternType, AclPermission, Binding, Question};
+use milena_auth::acl::{AccessReview, AclPatternType, AclPermission, Binding};
 use milena_control::users::{AclChanges, UserEdit, new_spec};
 use milena_coordinators::groups::consumer::Viewer as _;
 use milena_crds::{KafkaUser, KafkaUserSpec, user::Authorization};
@@ -93,7 +93,7 @@ fn what_no_rule_names_may_be_for_everybody() {
 
 /// An API server that lets one ServiceAccount read one topic as long as that is so, and counts what it is asked.
 fn kubernetes(folder: &Path, allows: Arc<ArcSwapOption<String>>, asked: Arc<AtomicUsize>) -> Arc<Kubernetes> {
-    let reviewer = move |principal: &Principal, question: &Question| {
+    let reviewer = move |principal: &Principal, question: &AccessReview| {
         asked.fetch_add(1, Ordering::Relaxed);
         let topic =
             allows.load().as_ref().is_some_and(|topic| question.name.as_deref() == Some(topic.as_str()));
@@ -144,7 +144,7 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
 fn started(folder: &Path, answers: bool) -> (Authorizer, Arc<Kubernetes>) {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
-    let reviewer = move |_: &Principal, question: &Question| {
+    let reviewer = move |_: &Principal, question: &AccessReview| {
         let allowed = question.name.as_deref() == Some("orders");
         async move { answers.then_some(allowed).ok_or_else(|| "away".to_owned()) }.boxed()
     };

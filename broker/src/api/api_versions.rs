@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::cluster::{Features, NEARBY_READS};
-use milena_mirror_io::coordinators::Relay;
+use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Answer, Call, Row, TABLE};
@@ -59,7 +59,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
     let image = &call.node.view().image;
-    let (common, limit) = (image.features(), Relay::transaction_version_limit(image));
+    let (common, limit) = (image.features(), CoordinatorProxy::transaction_version_limit(image));
     let levels = || {
         common
             .iter()

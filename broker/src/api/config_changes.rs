@@ -12,7 +12,7 @@ use milena_crds::{
         Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
     },
 };
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::trail::{object_of_brokers, shown};
 
 use super::{
@@ -44,7 +44,7 @@ pub async fn apply(
     let refused = |message: String| Err(Refusal::new(ResponseError::InvalidRequest, message));
     check_permissions(call, AclOperation::AlterConfigs, resource_type, name).await?;
     match resource_type {
-        TOPIC => match TopicPassage::open(mirrors, name, APPLY_TIMEOUT).await? {
+        TOPIC => match TopicProxy::open(mirrors, name, APPLY_TIMEOUT).await? {
             Some(passage) => {
                 let changed = passage
                     .alter(|set| changes(&CurrentConfig { set, find: topic_setting }), validate_only)

@@ -16,7 +16,7 @@ use milena_coordinators::groups::{
     consumer::{DescribedMember, Description},
     log::HeldPartitions,
 };
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::Coordinators;
 use uuid::Uuid;
 
@@ -82,7 +82,7 @@ async fn describe(
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
     }
     let passed = mirrors.relay.describe_consumer(&group_id).await;
-    if let Some(group) = answered(passed, |code| DescribedGroup::default().with_error_code(code)) {
+    if let Some(group) = proxied_response(passed, |code| DescribedGroup::default().with_error_code(code)) {
         return group.with_group_id(group_id);
     }
     let found = coordinators

@@ -13,7 +13,7 @@ use milena_coordinators::groups::{
     consumer::{Heartbeat, HeartbeatRequest, HeartbeatResponse, Refusal, TopicRegex, Viewer},
     log::Partitions,
 };
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::{Coordinators, show_topics};
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -45,7 +45,7 @@ pub async fn handle(
         Err(refusal) => return refused(refusal),
     };
     let passed = mirrors.relay.consumer_heartbeat(call.head.api_version, &request, &member).await;
-    match answered(passed, failed) {
+    match proxied_response(passed, failed) {
         Some(response) => response,
         None => beat(call, coordinators, member).await.map_or_else(refused, answer),
     }

@@ -13,7 +13,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
 use milena_crds::moves::Moves;
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{assignments, auth::rights::unauthorized, topics, trail::is_made};
 
 use super::{Call, create_topics::ids, request_wait};
@@ -48,7 +48,7 @@ async fn grow(
         return Err(unauthorized(AclResourceType::Topic));
     }
     call.node.catch_up(Scope::Topics).await?;
-    let passage = TopicPassage::open(mirrors, &asked.name, wait).await?;
+    let passage = TopicProxy::open(mirrors, &asked.name, wait).await?;
     let view = call.node.view();
     let topic = view.image.topic(&asked.name).ok_or_else(|| {
         let message = format!("There is no topic '{}'.", &*asked.name);

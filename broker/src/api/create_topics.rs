@@ -21,7 +21,7 @@ use milena_crds::{
     ConfigValue,
     settings::{Config, TOPIC_SETTINGS},
 };
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
     auth::rights::unauthorized,
     topics,
@@ -112,7 +112,7 @@ pub async fn create(
     // The topic may just have been deleted. Without the control plane, the last known state is the best response.
     let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
     let checked = match Wanted::of(&asked)? {
-        None => match TopicPassage::open(mirrors, &asked.name, wait).await? {
+        None => match TopicProxy::open(mirrors, &asked.name, wait).await? {
             Some(passage) => return create_at_source(call, &passage, (topic, asked), validate_only).await,
             None => topics::check_new(&call.node, asked)?,
         },
@@ -133,7 +133,7 @@ pub async fn create(
 /// Proxies the creation to a mirror's source cluster, which validates the request by its own rules.
 async fn create_at_source(
     call: &Call,
-    passage: &TopicPassage,
+    passage: &TopicProxy,
     (topic, asked): (&CreatableTopic, TopicRequest),
     validate_only: bool,
 ) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {

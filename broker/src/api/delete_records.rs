@@ -12,7 +12,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 
@@ -112,7 +112,7 @@ async fn delete(
     replica.check_leads()?;
     let refused = |refusal: Refusal| PartitionError::new(index, refusal.code, refusal.message);
     let wait = until.saturating_duration_since(Instant::now());
-    let start = match TopicPassage::open(mirrors, &topic.name, wait).await.map_err(refused)? {
+    let start = match TopicProxy::open(mirrors, &topic.name, wait).await.map_err(refused)? {
         Some(passage) => passage.delete_records(index, offset).await.map_err(refused)?,
         None => replica.delete_records(offset)?,
     };

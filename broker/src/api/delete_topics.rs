@@ -11,7 +11,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{auth::rights::unauthorized, topics, trail::is_made};
 use uuid::Uuid;
 
@@ -78,7 +78,7 @@ async fn one(
     if let Err(refusal) = call.record_partition_mutations(topic.partition_count()) {
         return refused(answer, refusal);
     }
-    let deleted = match TopicPassage::open(mirrors, &topic.name, wait).await {
+    let deleted = match TopicProxy::open(mirrors, &topic.name, wait).await {
         Ok(Some(passage)) => passage.delete(topic).await,
         Ok(None) => topics::delete(&call.node, topic.id, wait).await,
         Err(refusal) => return refused(answer, refusal),

@@ -12,7 +12,7 @@ use milena_coordinators::groups::{
     Error,
     classic::{DescribedMember, Description, State},
 };
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::Coordinators;
 
 use super::{
@@ -62,7 +62,7 @@ async fn describe(
         return DescribedGroup::default().with_error_code(code).with_group_id(group_id);
     }
     let passed = mirrors.relay.describe(&group_id).await;
-    if let Some(group) = answered(passed, |code| DescribedGroup::default().with_error_code(code)) {
+    if let Some(group) = proxied_response(passed, |code| DescribedGroup::default().with_error_code(code)) {
         return group.with_group_id(group_id);
     }
     let found = coordinators

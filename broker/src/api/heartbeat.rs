@@ -3,7 +3,7 @@
 use kafka_protocol::messages;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, classic::HeartbeatRequest};
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
@@ -22,7 +22,7 @@ pub async fn handle(
         let code = Error::GroupAuthorizationFailed.code();
         return messages::HeartbeatResponse::default().with_error_code(code);
     }
-    if let Some(code) = answered(mirrors.relay.heartbeat(&request).await.map(|()| 0), |code| code) {
+    if let Some(code) = proxied_response(mirrors.relay.heartbeat(&request).await.map(|()| 0), |code| code) {
         return messages::HeartbeatResponse::default().with_error_code(code);
     }
     let request = HeartbeatRequest {

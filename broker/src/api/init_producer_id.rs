@@ -7,7 +7,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::{
     coordinators::{Coordinators, new_producer_id},
     memory::ClientState,
@@ -62,7 +62,8 @@ pub async fn handle(
     let timeout_ms = if in_two_phases { None } else { Some(request.transaction_timeout_ms) };
     let init = Init { id, timeout_ms, producer, new_id };
     let passed = mirrors.relay.init(call.head.api_version, &init).await.map(|producer| answer(producer, 0));
-    if let Some(response) = answered(passed, |error| answer(nobody, code(call, error, KNOWS_FENCED))) {
+    if let Some(response) = proxied_response(passed, |error| answer(nobody, code(call, error, KNOWS_FENCED)))
+    {
         return response;
     }
     let id = init.id.clone();

@@ -9,7 +9,7 @@ use milena_coordinators::groups::{
     Error, Response,
     classic::{JoinRequest, JoinResponse, Protocol},
 };
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::{Coordinators, show_topics};
 use uuid::Uuid;
 
@@ -42,7 +42,7 @@ pub async fn handle(
     let refused = |code| {
         failed(version, Error::UnknownServerError).with_error_code(code).with_member_id(member_id.clone())
     };
-    if let Some(response) = answered(passed, refused) {
+    if let Some(response) = proxied_response(passed, refused) {
         return response;
     }
     let request = translate(call, request);

@@ -18,7 +18,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_mirror_io::{Mirrors, TopicPassage};
+use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
     peers::{Peers, wait_for_next_leader},
     topics,
@@ -166,7 +166,7 @@ async fn create_missing(
         {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
-        let made = match TopicPassage::open(mirrors, name, topics::BY_THE_WAY).await {
+        let made = match TopicProxy::open(mirrors, name, topics::BY_THE_WAY).await {
             Ok(Some(passage)) => passage.ensure().await,
             Ok(None) => topics::ensure(&call.node, name).await,
             Err(refusal) => Err(refusal),

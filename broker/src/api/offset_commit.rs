@@ -14,7 +14,7 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{CommitPartition, CommitRequest, CommitTopic, CommittedTopic},
 };
-use milena_mirror_io::{Mirrors, coordinators::NotPassed};
+use milena_mirror_io::{Mirrors, coordinators::NotProxied};
 use milena_node::coordinators::{Codes, Coordinators};
 use milena_replicas::View;
 use uuid::Uuid;
@@ -190,11 +190,11 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
 }
 
 /// Like [`fill`], for a commit that was proxied to a mirror's source. Returns false if it was not proxied.
-pub fn fill_passed(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotPassed>) -> bool {
+pub fn fill_passed(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),
-        Err(NotPassed::Failed(code)) => (Codes::new(), code),
-        Err(NotPassed::Here) => return false,
+        Err(NotProxied::Failed(code)) => (Codes::new(), code),
+        Err(NotProxied::Here) => return false,
     };
     for topic in answers {
         for one in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {

@@ -13,7 +13,7 @@ use milena_coordinators::groups::{
     Error, Response,
     offsets::{DeleteOffsetsRequest, DeletedOffset},
 };
-use milena_mirror_io::{Mirrors, coordinators::NotPassed};
+use milena_mirror_io::{Mirrors, coordinators::NotProxied};
 use milena_node::coordinators::Coordinators;
 
 use super::{
@@ -64,8 +64,8 @@ pub async fn handle(
     }
     let passed = mirrors.relay.delete_offsets(&request.group_id, &topics).await;
     match &passed {
-        Err(NotPassed::Failed(code)) => return OffsetDeleteResponse::default().with_error_code(*code),
-        Err(NotPassed::Here) => {}
+        Err(NotProxied::Failed(code)) => return OffsetDeleteResponse::default().with_error_code(*code),
+        Err(NotProxied::Here) => {}
         Ok(refused) => {
             for (answer, (name, indexes)) in answers.iter_mut().zip(&mut topics) {
                 let code = |index| refused.get(&(name.as_str().into(), index)).copied();

@@ -13,7 +13,7 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{cluster::Topic, quotas::Quota};
 use milena_coordinators::Guard;
-use milena_mirror_io::Passed;
+use milena_mirror_io::ProxiedProduce;
 use milena_node::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
@@ -58,7 +58,7 @@ pub struct Appended {
     /// Whether some batches need the slow path, because of a KafkaMirror or a stale schema registry cache.
     is_diverted: bool,
     /// Pending requests that proxy batches to a mirror's source.
-    passed: Vec<Passed>,
+    passed: Vec<ProxiedProduce>,
 }
 
 /// A reusable buffer for the per-partition outcomes of a request.

@@ -9,7 +9,7 @@ use milena_coordinators::groups::{
     log::streams::{self, InternalTopic, Pairs, Role, Tasks, by_subtopology},
     streams::{DescribedMember, Description, TaskOffsets},
 };
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -92,7 +92,9 @@ async fn describe(
         return refused(Error::InvalidGroupId.into());
     }
     let passed = mirrors.relay.describe_streams(group_id, with_description).await;
-    if let Some(group) = answered(passed, |error_code| DescribedGroup { error_code, ..Default::default() }) {
+    if let Some(group) =
+        proxied_response(passed, |error_code| DescribedGroup { error_code, ..Default::default() })
+    {
         return group;
     }
     match coordinators.groups.with(group_id, |coordinator, _, _| coordinator.describe_streams(group_id)).await

@@ -15,7 +15,7 @@ use milena_coordinators::groups::{
     streams::{HeartbeatRequest, HeartbeatResponse},
 };
 use milena_crds::names;
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use tokio::sync::oneshot;
@@ -43,7 +43,7 @@ pub async fn handle(
         return refused(Refusal { error: Error::TopicAuthorizationFailed, message: message.to_owned() });
     }
     let passed = mirrors.relay.streams_heartbeat(call.head.api_version, &request).await;
-    let mut response = match answered(passed, failed) {
+    let mut response = match proxied_response(passed, failed) {
         Some(response) => response,
         None => match beat(call, coordinators, member).await {
             Ok(mut heartbeat) => {

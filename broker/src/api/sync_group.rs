@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::{Error, Response, classic::SyncRequest};
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::coordinators::{Coordinators, show_topics};
 
 use super::{
@@ -27,7 +27,9 @@ pub async fn handle(
         return failed(Error::GroupAuthorizationFailed);
     }
     let passed = mirrors.relay.sync(&request).await;
-    if let Some(response) = answered(passed, |code| SyncGroupResponse::default().with_error_code(code)) {
+    if let Some(response) =
+        proxied_response(passed, |code| SyncGroupResponse::default().with_error_code(code))
+    {
         return response;
     }
     let assignments = request.assignments.into_iter();

@@ -16,7 +16,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
-use milena_mirror_io::{Mirrors, coordinators::answered};
+use milena_mirror_io::{Mirrors, coordinators::proxied_response};
 use milena_node::{
     coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
     memory::ClientState,
@@ -165,7 +165,7 @@ async fn add(
     group_id: Option<&str>,
 ) -> i16 {
     let passed = mirrors.relay.add(call.head.api_version, &request, group_id).await.map(|()| 0);
-    if let Some(code) = answered(passed, |error| code(call, error, KNOWS_FENCED)) {
+    if let Some(code) = proxied_response(passed, |error| code(call, error, KNOWS_FENCED)) {
         return code;
     }
     let id = request.id.clone();
@@ -243,7 +243,9 @@ pub async fn end(
         new_id: new_producer_id(),
     };
     let passed = mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_answer(next, 0));
-    if let Some(response) = answered(passed, |error| end_answer(None, code(call, error, KNOWS_FENCED))) {
+    if let Some(response) =
+        proxied_response(passed, |error| end_answer(None, code(call, error, KNOWS_FENCED)))
+    {
         return response;
     }
     let ended = coordinators.transactions.ask(&request.id, |coordinator, token, now_ms, effects| {

@@ -23,7 +23,7 @@ use milena_coordinators::{
 };
 use milena_mirror_io::{
     Mirrors,
-    coordinators::{InTransaction, NotPassed},
+    coordinators::{InTransaction, NotProxied},
 };
 use milena_node::coordinators::{Coordinators, Membership, OFFSETS_TOPIC, join};
 use milena_protocol::messages::{
@@ -105,7 +105,7 @@ pub async fn handle(
     let mut joined = join_transaction(call, coordinators, id, producer, &commit.group_id).await;
     if joined.is_ok()
         && version >= ADDS_PARTITIONS
-        && let Err(NotPassed::Failed(code)) = mirrors.relay.add_offsets(id, producer, &commit.group_id).await
+        && let Err(NotProxied::Failed(code)) = mirrors.relay.add_offsets(id, producer, &commit.group_id).await
     {
         joined = Err(code);
     }
@@ -117,7 +117,7 @@ pub async fn handle(
                 fill(&mut answers, commit_for(coordinators, commit, producer, guard).await);
             }
         }
-        Err(code) => _ = fill_passed(&mut answers, Err(NotPassed::Failed(code))),
+        Err(code) => _ = fill_passed(&mut answers, Err(NotProxied::Failed(code))),
     }
     response(answers)
 }

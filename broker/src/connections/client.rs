@@ -5,7 +5,7 @@
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use milena_mirror_io::Relay;
+use milena_mirror_io::ProduceProxy;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader};
 use milena_node::{
     auth::{Requester, quotas::Timed},
@@ -37,7 +37,7 @@ struct Client {
     /// Nothing is read from it before then: it has used more than its quotas allow.
     muted_until: Option<Instant>,
     /// Its way to the source of a KafkaMirror, once it has written to a mirrored topic.
-    relay: Option<Box<Relay>>,
+    relay: Option<Box<ProduceProxy>>,
 }
 
 /// What a connection waits for.

@@ -74,7 +74,7 @@ mod tests {
             ),
             (r#"{"type": "tls", "principalMappingRules": "DEFAULT"}"#, true),
         ] {
-            assert_eq!(check(config, is_encrypted), None, "{way}");
+            assert_eq!(check(config, is_encrypted), None, "{config}");
         }
         for (config, is_encrypted, why) in [
             (r#"{"type": "plain"}"#, false, "allowPlainText"),
@@ -89,7 +89,7 @@ mod tests {
             ),
             (r#"{"type": "tls", "principalMappingRules": "default"}"#, true, "principalMappingRules"),
         ] {
-            assert!(check(config, is_encrypted).unwrap().contains(why), "{way}");
+            assert!(check(config, is_encrypted).unwrap().contains(why), "{config}");
         }
     }
 }

@@ -14,7 +14,7 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
-use milena_certificates::{Servers, read_certificates};
+use milena_certificates::{ServerVerifier, read_certificates};
 use rustls::{RootCertStore, crypto::ring};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -70,8 +70,8 @@ impl ClientConfig<'_> {
 
     fn tls_config(self) -> Result<rustls::ClientConfig, BoxError> {
         let verifier = match self.ca_pem {
-            Some(pem) => Some(Servers::new(read_certificates(pem.as_bytes())?)?),
-            None => Servers::new(rustls_native_certs::load_native_certs().certs).ok(),
+            Some(pem) => Some(ServerVerifier::new(read_certificates(pem.as_bytes())?)?),
+            None => ServerVerifier::new(rustls_native_certs::load_native_certs().certs).ok(),
         };
         let builder = rustls::ClientConfig::builder_with_provider(ring::default_provider().into())
             .with_safe_default_protocol_versions()?;

@@ -23,7 +23,7 @@ use kube::{
     client::{AuthError, Body, ConfigExt as _},
     config::{AuthInfo, Config, ExecInteractiveMode},
 };
-use milena_certificates::{Servers, certified_key, read_certificates, read_private_key};
+use milena_certificates::{ServerVerifier, certified_key, read_certificates, read_private_key};
 use rustls::pki_types::ServerName;
 use secrecy::ExposeSecret as _;
 use tokio::time::timeout;
@@ -176,7 +176,8 @@ fn tls_config(access: &Access, config: &mut Config) -> Result<rustls::ClientConf
     let invalid = |name: &'static str| move |error| Error::Pem { of: name.to_owned(), error };
     if let Trust::Authorities(pem) = &access.trust {
         // Unlike kube's verifier, this one accepts a self-signed server certificate that is marked as a CA, as kubectl does.
-        let servers = Servers::new(read_certificates(pem).map_err(invalid("certificate-authority-data"))?)?;
+        let servers =
+            ServerVerifier::new(read_certificates(pem).map_err(invalid("certificate-authority-data"))?)?;
         tls.dangerous().set_certificate_verifier(Arc::new(servers));
     }
     if let Some(identity) = access.identity.as_ref().filter(|_| access.plugin.is_none()) {

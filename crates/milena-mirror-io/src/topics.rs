@@ -17,7 +17,7 @@ use milena_mirror::topics::{blocking_trouble, limit_per_reason};
 use milena_node::peers::Peers;
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{Mirror, way_back};
+use super::{Mirror, write_back};
 
 const PART: &str = "topics";
 /// Pause between comparisons per topic. The total is kept within the two bounds below.

@@ -70,8 +70,8 @@ pub struct Log {
 impl Drop for Log {
     fn drop(&mut self) {
         // Readers may keep `shared` while a new log takes this name.
-        if let Some(home) = self.shared.home() {
-            home.release_witness();
+        if let Some(dir) = self.shared.parent_dir() {
+            dir.release_witness();
         }
     }
 }

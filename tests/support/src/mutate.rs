@@ -2,11 +2,13 @@
 //!
 //! A failure prints the seed. `MILENA_FAULT_SEED=SEED` repeats it, `MILENA_FAULT_CASES=N` runs N fresh ones.
 
+#![allow(clippy::cast_possible_truncation, reason = "any part of a random number is random")]
+
 /// SplitMix64.
 pub struct Random(u64);
 
 impl Random {
-    pub fn next(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -16,7 +18,7 @@ impl Random {
 
     /// A number below `bound`; 0 for 0.
     pub fn below(&mut self, bound: usize) -> usize {
-        self.next().checked_rem(bound as u64).unwrap_or(0) as usize
+        self.next_u64().checked_rem(bound as u64).unwrap_or(0) as usize
     }
 }
 
@@ -46,7 +48,7 @@ pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let mut seeds = Random(now.as_nanos() as u64);
-    (0..cases.unwrap_or(fresh)).for_each(|_| told(seeds.next() >> 16));
+    (0..cases.unwrap_or(fresh)).for_each(|_| told(seeds.next_u64() >> 16));
 }
 
 const INTERESTING: [i64; 12] =
@@ -57,13 +59,13 @@ pub fn mutate(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=random.below(4) {
         if bytes.is_empty() {
-            bytes.push(random.next() as u8);
+            bytes.push(random.next_u64() as u8);
         }
         let at = random.below(bytes.len());
         let end = at + random.below((bytes.len() - at).min(40) + 1);
         match random.below(9) {
             0 => bytes[at] ^= 1 << random.below(8),
-            1 => bytes[at] = random.next() as u8,
+            1 => bytes[at] = random.next_u64() as u8,
             2 => bytes.truncate(at),
             3 => drop(bytes.drain(at..end)),
             4 => bytes.extend_from_within(at..end),

@@ -7,7 +7,7 @@ use std::{borrow::Cow, time::Duration};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::Guard;
-use milena_mirror_io::{Admission, Mirrors, Outgoing, Passage, Relay, Terms};
+use milena_mirror_io::{Admission, Mirrors, ProduceParams, ProduceProxy, ProxiedBatch, ProxyRoute};
 use milena_node::coordinators::{Codes, Coordinators, join};
 use milena_records::{
     BatchHeader, MAGIC_V2, ProduceRules, RecordsError, magic_of, up_convert, validate_produce,
@@ -29,7 +29,7 @@ const MAX_IN_MEMORY: usize = 100 << 20;
 /// The destination of a batch.
 enum Route {
     Here(Guard),
-    Source(Passage),
+    Source(ProxyRoute),
 }
 
 impl Appended {
@@ -41,7 +41,7 @@ impl Appended {
     /// Waits until each batch is appended, rejected, or sent to the mirror's source.
     pub async fn divert(
         &mut self,
-        relay: &mut Relay,
+        relay: &mut ProduceProxy,
         mirrors: &Mirrors,
         coordinators: &Coordinators,
         schemas: &Schemas,
@@ -49,14 +49,18 @@ impl Appended {
         let begun = Instant::now();
         self.deadline = self.deadline.max(begun + SHORT_WAIT);
         let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
-        let terms =
-            Terms { transactional_id: &id, version: self.call.head.api_version, deadline: self.deadline };
+        let terms = ProduceParams {
+            transactional_id: &id,
+            version: self.call.head.api_version,
+            deadline: self.deadline,
+        };
         let (mut changes, mut pause) = (self.call.node.view_changes(), POLL_INTERVAL.0);
         let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
         while !waiting.is_empty() {
             changes.mark_unchanged();
-            let demands_schemas =
-                |batch: &Outgoing| !batch.replica.is_mirrored() && batch.replica.config().schemas.is_some();
+            let demands_schemas = |batch: &ProxiedBatch| {
+                !batch.replica.is_mirrored() && batch.replica.config().schemas.is_some()
+            };
             let registry = match waiting.iter().any(demands_schemas) {
                 true => schemas.refresh_for_producer().await,
                 false => Freshness::Unchecked,
@@ -103,7 +107,7 @@ impl Appended {
     }
 
     /// Returns the batches that need the slow path. Malformed ones get their error here.
-    fn diverted_batches(&mut self) -> Vec<Outgoing> {
+    fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
         let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
         let (mut batches, mut topics) = (Vec::new(), self.request.topics());
         let mut outcomes = self.outcomes.0.iter_mut().enumerate();
@@ -115,7 +119,7 @@ impl Appended {
                     continue;
                 };
                 match checked(partition.records, version) {
-                    Ok((records, header)) => batches.push(Outgoing { place, replica, records, header }),
+                    Ok((records, header)) => batches.push(ProxiedBatch { place, replica, records, header }),
                     Err(fault) => *error = PartitionError::records(partition.index, &fault),
                 }
             }
@@ -126,13 +130,13 @@ impl Appended {
     /// Appends or proxies the batches that can proceed. Returns the others, each with the reason.
     async fn dispatch(
         &mut self,
-        batches: Vec<Outgoing>,
-        relay: &mut Relay,
+        batches: Vec<ProxiedBatch>,
+        relay: &mut ProduceProxy,
         mirrors: &Mirrors,
         coordinators: &Coordinators,
-        terms: &Terms<'_>,
+        terms: &ProduceParams<'_>,
         registry: Freshness,
-    ) -> Vec<(Outgoing, Admission)> {
+    ) -> Vec<(ProxiedBatch, Admission)> {
         let (mut left, mut going, mut asking) =
             (Vec::new(), Vec::new(), transactions::VerificationBuilder::default());
         for batch in batches {
@@ -156,7 +160,7 @@ impl Appended {
             Some(asked) => join(coordinators, &asked).await,
             None => Codes::default(),
         };
-        let mut requests: Vec<Vec<(Outgoing, Passage)>> = Vec::new();
+        let mut requests: Vec<Vec<(ProxiedBatch, ProxyRoute)>> = Vec::new();
         for (batch, way) in going {
             match (
                 transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
@@ -183,7 +187,7 @@ impl Appended {
                 (None, Route::Source(passage)) => {
                     match requests
                         .iter_mut()
-                        .find(|request| request.iter().all(|(_, other)| other.goes_with(&passage)))
+                        .find(|request| request.iter().all(|(_, other)| other.has_same_leader(&passage)))
                     {
                         Some(request) => request.push((batch, passage)),
                         None => requests.push(vec![(batch, passage)]),
@@ -192,11 +196,11 @@ impl Appended {
             }
         }
         for request in requests {
-            let batches: Vec<Outgoing> = request.iter().map(|(batch, _)| batch.clone()).collect();
+            let batches: Vec<ProxiedBatch> = request.iter().map(|(batch, _)| batch.clone()).collect();
             match relay.send(request, terms).await {
                 Ok(passed) => {
                     self.passed.push(passed);
-                    for Outgoing { place, replica, .. } in batches {
+                    for ProxiedBatch { place, replica, .. } in batches {
                         let message = "the mirror's source did not accept the records in time";
                         self.set_outcome(
                             place,

@@ -51,7 +51,7 @@ impl Snapshot {
     /// A file cannot be written.
     pub fn renew_generation(&self, dirs: &LogDirs) -> Result<(), StorageError> {
         match self.evidence {
-            Evidence::Older | Evidence::Unconfirmed => dirs.distrust(self.since),
+            Evidence::Older | Evidence::Unconfirmed => dirs.mark_restored(self.since),
             Evidence::Unwitnessed => dirs.raise_generation(),
         }
     }

@@ -163,7 +163,7 @@ pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Byte
 pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<i64> {
     let topics = response.responses.iter().filter(|answer| *answer.name.0 == *topic);
     let answer = topics.flat_map(|topic| &topic.partition_responses).find(|answer| answer.index == index);
-    let answer = answer.ok_or_else(unanswered)?;
+    let answer = answer.ok_or_else(no_response)?;
     check(answer.error_code, answer.error_message.as_deref(), "the source rejected a batch")
         .map(|()| answer.base_offset)
 }

@@ -11,6 +11,7 @@ use milena_control::Refusal;
 pub const ANY: i8 = 1;
 /// Kafka has rules about delegation tokens, too: resources and operations of which there are none here.
 pub const KINDS_OF_TOKENS: [i8; 2] = [6, 7];
+/// Operation codes for delegation tokens, which Milena does not have.
 pub const OPERATIONS_OF_TOKENS: [i8; 2] = [13, 14];
 /// Patterns that are about the resource of a name.
 pub const MATCH: i8 = 2;
@@ -22,25 +23,32 @@ pub const KINDS: [(i8, AclResourceType); 4] = [
     (4, AclResourceType::Cluster),
     (5, AclResourceType::TransactionalId),
 ];
+/// Kafka's pattern type codes.
 pub const PATTERNS: [(i8, AclPatternType); 2] = [(3, AclPatternType::Literal), (4, AclPatternType::Prefix)];
+/// Kafka's permission type codes.
 pub const PERMISSIONS: [(i8, AclPermission); 2] = [(2, AclPermission::Deny), (3, AclPermission::Allow)];
 
+/// Returns the value for a Kafka code.
 pub fn find<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
     table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
 }
 
+/// Returns the Kafka code for a value, or 0 (unknown).
 pub fn number_of<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
     table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
 }
 
+/// Returns the operation with this Kafka code.
 pub fn operation(wanted: i8) -> Option<AclOperation> {
     Operations::ALL.iter().find(|operation| operation_number(*operation) == wanted)
 }
 
+/// Returns the Kafka code of an operation.
 pub fn operation_number(operation: AclOperation) -> i8 {
     i8::try_from(number(operation)).unwrap_or_default()
 }
 
+/// Returns an `INVALID_REQUEST` error with this message.
 pub fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(ResponseError::InvalidRequest, message)
 }

@@ -271,9 +271,9 @@ impl Session {
             }
             if let Some(told) = slot.next_answer(peers, number, most) {
                 if let Some(throttle) = throttle {
-                    throttle.took(slot.growth.send(told.len(), rate_has_room));
+                    throttle.took(slot.growth.send(told.encoded_len(), rate_has_room));
                 }
-                len += told.len();
+                len += told.encoded_len();
                 all.push(told);
             }
         }

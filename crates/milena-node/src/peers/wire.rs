@@ -78,6 +78,7 @@ pub struct Hello {
 }
 
 impl Hello {
+    /// Encodes the message without its length prefix.
     pub fn encode(&self) -> BytesMut {
         let mut frame = BytesMut::new();
         frame.put_i16(KEY);
@@ -89,6 +90,7 @@ impl Hello {
         frame
     }
 
+    /// Decodes a frame without its length prefix.
     pub fn decode(mut frame: Bytes) -> Result<Hello, WireError> {
         for expected in [KEY, VERSION] {
             let got = frame.try_get_i16()?;
@@ -126,6 +128,7 @@ impl Welcome {
         self.level >= HEARS_OF_COPIES
     }
 
+    /// Encodes the message without its length prefix.
     pub fn encode(&self) -> BytesMut {
         let mut frame = BytesMut::new();
         frame.put_i16(VERSION);
@@ -134,6 +137,7 @@ impl Welcome {
         frame
     }
 
+    /// Decodes a frame without its length prefix.
     pub fn decode(mut frame: Bytes) -> Result<Welcome, WireError> {
         match frame.try_get_i16()? {
             VERSION => Ok(Welcome { leader: frame.try_get_i32()?, level: frame.try_get_i16().unwrap_or(0) }),
@@ -146,7 +150,16 @@ impl Welcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ask {
     /// Records, for a log that begins there.
-    Fetch { topic: Uuid, partition: i32, fetch: FollowerFetch, log_start: i64 },
+    Fetch {
+        /// Topic ID.
+        topic: Uuid,
+        /// Partition index.
+        partition: i32,
+        /// The follower's position.
+        fetch: FollowerFetch,
+        /// The follower's log start offset.
+        log_start: i64,
+    },
     /// Nothing any more.
     Leave,
     /// Nothing for now: it cannot append what it was sent for its last fetch.
@@ -165,6 +178,7 @@ pub struct Asks {
 }
 
 impl Asks {
+    /// Returns whether the frame has no requests.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -174,6 +188,7 @@ impl Asks {
         self.count
     }
 
+    /// Adds the request for the partition in `slot`.
     pub fn push(&mut self, slot: u32, ask: &Ask) {
         if self.count == 0 {
             self.bytes.put_u32(0);
@@ -253,17 +268,21 @@ pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>,
 /// What a leader says of one partition; `R` is where the records are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionAnswer<R> {
+    /// The partition's slot on this connection.
     pub slot: u32,
     /// Leader epoch and offset of the fetch that is answered.
     pub leader_epoch: i32,
+    /// Offset of the fetch that this response belongs to.
     pub offset: i64,
+    /// The leader's response.
     pub answer: LeaderResponse,
+    /// The records, or their location.
     pub records: R,
 }
 
 impl PartitionAnswer<Records> {
     /// About how many bytes it takes in a frame.
-    pub fn len(&self) -> usize {
+    pub fn encoded_len(&self) -> usize {
         ANSWER + self.records.len()
     }
 }

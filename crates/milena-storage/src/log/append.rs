@@ -353,8 +353,8 @@ impl Log {
 
     /// Makes the batch visible to readers.
     fn publish(&mut self, header: &BatchHeader, position: u64) {
-        if let Some(home) = self.shared.home() {
-            home.witness_end(header.next_offset());
+        if let Some(dir) = self.shared.parent_dir() {
+            dir.witness_end(header.next_offset());
         }
         self.active.set_size(position.saturating_add(to_u64(header.size_in_bytes())));
         self.shared.set_log_end_offset(header.next_offset());

@@ -102,8 +102,8 @@ impl Shared {
     }
 
     /// Returns the log's data directory, if it is in one.
-    pub(crate) fn home(&self) -> Option<&Home> {
-        self.home.get()
+    pub(crate) fn parent_dir(&self) -> Option<&ParentDir> {
+        self.parent_dir.get()
     }
 
     /// Durably lowers the recovery point and the checkpointed high watermark before the log is truncated to

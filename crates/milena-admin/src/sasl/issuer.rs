@@ -1,99 +1,70 @@
 //! Requests OAuth 2 tokens with the client credentials grant (RFC 6749, section 4.4).
 
-use std::io::ErrorKind;
-
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Request, Response, StatusCode, header};
+use milena_http::{BoxError, Connection};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{Dial as _, Tcp, config::Issuer, host_and_port, tls::Encryption};
 
 /// Maximum response size, in bytes.
-const MAX_ANSWER_BYTES: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Requests a new token. Each broker connection gets its own, so that none starts with a token that is about
 /// to expire.
 pub async fn request_token(issuer: &Issuer) -> Result<String, String> {
-    let answer = exchange(issuer).await.and_then(|answer| read_token(&answer));
-    answer.map_err(|why| format!("cannot get a token from {}: {why}", issuer.endpoint))
+    let response = send(issuer).await.map_err(|error| error.to_string());
+    let token = response.and_then(|response| read_token(response.status(), response.body()));
+    token.map_err(|cause| format!("cannot get a token from {}: {cause}", issuer.endpoint))
 }
 
-async fn exchange(issuer: &Issuer) -> Result<Vec<u8>, String> {
-    let mut stream = Tcp.dial(&issuer.endpoint).await.map_err(|error| error.to_string())?;
+async fn send(issuer: &Issuer) -> Result<Response<Bytes>, BoxError> {
+    let mut stream = Tcp.dial(&issuer.endpoint).await?;
     if let Some(tls) = &issuer.tls {
-        let encryption = Encryption::new(tls).map_err(|error| error.to_string())?;
-        stream =
-            encryption.encrypt(stream, &issuer.endpoint).await.map_err(|error| format!("TLS: {error}"))?;
+        let encrypted = Encryption::new(tls)?.encrypt(stream, &issuer.endpoint).await;
+        stream = encrypted.map_err(|error| format!("TLS: {error}"))?;
     }
-    stream.write_all(request(issuer).as_bytes()).await.map_err(|error| error.to_string())?;
-    stream.flush().await.map_err(|error| error.to_string())?;
-    let mut answer = Vec::new();
-    match stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await {
-        // Many servers close without a TLS `close_notify`. That is safe, because a truncated response is not
-        // valid JSON.
-        Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error.to_string()),
-        _ => Ok(answer),
-    }
+    let request = request(issuer)?;
+    Connection::new(stream).await?.send(request, MAX_RESPONSE_BYTES).await
 }
 
-fn request(issuer: &Issuer) -> String {
+fn request(issuer: &Issuer) -> hyper::http::Result<Request<Full<Bytes>>> {
     let Issuer { endpoint, path, tls, client_id, client_secret, scope, .. } = issuer;
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("grant_type", "client_credentials");
     form.extend_pairs(scope.iter().map(|scope| ("scope", scope)));
-    let body = form.finish();
     let host = host_and_port(&endpoint.host, endpoint.port);
-    let host = host.strip_suffix(if tls.is_some() { ":443" } else { ":80" }).unwrap_or(&host);
-    let login = BASE64_STANDARD.encode(format!("{client_id}:{client_secret}"));
-    format!(
-        "POST {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: Basic {login}\r\nAccept: application/json\r\n\
-         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    )
+    let credentials = BASE64_STANDARD.encode(format!("{client_id}:{client_secret}"));
+    Request::post(path)
+        .header(header::HOST, host.strip_suffix(if tls.is_some() { ":443" } else { ":80" }).unwrap_or(&host))
+        .header(header::AUTHORIZATION, format!("Basic {credentials}"))
+        .header(header::ACCEPT, "application/json")
+        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+        .body(Full::from(form.finish()))
 }
 
-/// Extracts the access token from a complete HTTP response.
-fn read_token(answer: &[u8]) -> Result<String, String> {
-    let (head, body) = split_at_text(answer, b"\r\n\r\n").ok_or("the response is not valid HTTP")?;
-    let head = String::from_utf8_lossy(head).to_ascii_lowercase();
-    let is_chunked =
-        head.lines().any(|line| line.starts_with("transfer-encoding:") && line.contains("chunked"));
-    let body = if is_chunked { join_chunks(body).unwrap_or_default() } else { body.to_vec() };
-    let told: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let field = |name| told.get(name).and_then(Value::as_str);
-    match (head.split(' ').nth(1).unwrap_or_default(), field("access_token")) {
-        ("200", Some(token)) => Ok(token.to_owned()),
-        ("200", None) => Err("the response has no access_token".to_owned()),
-        (status, _) => {
+/// Extracts the access token from a response.
+fn read_token(status: StatusCode, body: &[u8]) -> Result<String, String> {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let field = |name| json.get(name).and_then(Value::as_str);
+    match (status, field("access_token")) {
+        (StatusCode::OK, Some(token)) => Ok(token.to_owned()),
+        (StatusCode::OK, None) => Err("the response has no access_token".to_owned()),
+        _ => {
             let reasons = ["error", "error_description"].into_iter().filter_map(field);
-            Err(reasons.fold(format!("status {status}"), |all, reason| format!("{all}, {reason}")))
+            Err(reasons.fold(format!("status {}", status.as_u16()), |all, reason| format!("{all}, {reason}")))
         }
     }
-}
-
-fn join_chunks(mut rest: &[u8]) -> Option<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let (size, behind) = split_at_text(rest, b"\r\n")?;
-        let size = usize::from_str_radix(str::from_utf8(size).ok()?.split(';').next()?.trim(), 16).ok()?;
-        if size == 0 {
-            return Some(body);
-        }
-        let (chunk, behind) = behind.split_at_checked(size)?;
-        body.extend_from_slice(chunk);
-        rest = behind.strip_prefix(b"\r\n")?;
-    }
-}
-
-fn split_at_text<'a>(bytes: &'a [u8], text: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let place = bytes.windows(text.len()).position(|window| window == text)?;
-    Some((bytes.get(..place)?, bytes.get(place + text.len()..)?))
 }
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-    use tokio::net::TcpListener;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
 
     use super::*;
     use crate::{Config, Properties, sasl::Proof};
@@ -127,15 +98,7 @@ mod tests {
 
     #[test]
     fn error_includes_the_oauth_error_code() {
-        let refused = read_token(b"HTTP/1.1 401 Unauthorized\r\n\r\n{\"error\": \"invalid_client\"}");
+        let refused = read_token(StatusCode::UNAUTHORIZED, b"{\"error\": \"invalid_client\"}");
         assert_eq!(refused.unwrap_err(), "status 401, invalid_client");
-    }
-
-    proptest! {
-        #[test]
-        fn malformed_response_is_an_error(body in "[0-9a-f;\r\n{}\"]*") {
-            let answer = ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", &body].concat();
-            prop_assert!(read_token(answer.as_bytes()).is_err());
-        }
     }
 }

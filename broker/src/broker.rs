@@ -1,4 +1,5 @@
-//! The rooms of one broker, put together. Only the start, connections and the table of APIs see all of them.
+//! Assembles the components of one broker. Only startup, connection handling and the API table depend on all
+//! of them.
 
 use std::sync::Arc;
 
@@ -25,21 +26,21 @@ use crate::{
 
 /// A broker.
 pub struct Broker {
-    /// What all rooms share.
+    /// State shared by all components.
     pub node: Arc<Node>,
-    /// The exchanges with other brokers.
+    /// Connections to other brokers.
     pub peers: Arc<Peers>,
-    /// Groups and transactions whose coordinator this broker is.
+    /// The group and transaction coordinators hosted by this broker.
     pub coordinators: Arc<Coordinators>,
-    /// Partitions as queues for share groups.
+    /// Share partitions led by this broker.
     pub queues: Arc<Queues>,
-    /// Finds out which user is at the other end of a connection.
+    /// Client authentication.
     pub logins: Arc<Logins>,
-    /// What clients fetch again and again.
+    /// Incremental fetch sessions (KIP-227).
     pub fetch_sessions: Arc<SessionCache>,
-    /// Replicas on their way from one log directory to another.
+    /// Replica moves between log directories.
     pub moves: Arc<Moves>,
-    /// Other clusters that this one follows.
+    /// Mirrors of other clusters.
     pub mirrors: Arc<Mirrors>,
     /// The schema registry.
     pub schemas: Arc<Schemas>,
@@ -47,7 +48,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// A broker that hosts nothing yet. `apis`: keys and names, for its metrics.
+    /// Creates a broker that hosts no replicas yet. `apis` lists API keys and names for the request metrics.
     pub fn new(
         id: i32,
         advertised: Advertised,
@@ -89,7 +90,7 @@ impl Broker {
         milena_archive_io::Services { node, peers, coordinators }
     }
 
-    /// All metrics in the Prometheus text format.
+    /// Returns all metrics in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
         self.lags.refresh(&self.coordinators);
         self.queues.refresh_metrics();
@@ -109,7 +110,7 @@ impl Broker {
         let (sessions, partitions) = self.fetch_sessions.size();
         metrics.fetch_sessions.set(count(sessions));
         metrics.fetch_session_partitions.set(count(partitions));
-        // Reads every partition: when the metrics are read, and not as time passes.
+        // These visit every partition, so they run on scrape instead of on a timer.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
         milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()

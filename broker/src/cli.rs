@@ -1,4 +1,4 @@
-//! The command line: a contract, also by environment.
+//! Command-line flags and their environment variables. Both are a stable interface.
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
@@ -10,7 +10,7 @@ use milena_node::memory::SMALLEST_LIMIT;
 
 use crate::login::Mechanism;
 
-/// A build without Kubernetes still notices that it is in a pod, and refuses to run there.
+/// Lets a build without Kubernetes support detect that it was started in a cluster, and refuse to run.
 #[cfg(not(feature = "kubernetes"))]
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KubernetesArgs {
@@ -21,18 +21,19 @@ pub struct KubernetesArgs {
 
 /// Kafka for Kubernetes, in Rust: the broker.
 ///
-/// Started without arguments it serves Kafka clients on localhost:9092 and keeps its data in ./milena-data.
-/// No other process is needed. In a Kubernetes cluster the operator starts it, and it finds its settings there.
+/// Without arguments, it runs in standalone mode: it serves Kafka clients on localhost:9092, stores its data
+/// in ./milena-data, and needs no other process. In Kubernetes, the operator starts and configures it.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "milena-broker", version, after_help = EXAMPLES)]
 pub struct Cli {
-    /// Address on which Kafka clients are served; port 0 is any free one. With --brokers N the next ones take the ports after it.
+    /// Address to listen on for Kafka clients; port 0 picks a free port. With --brokers N, the other brokers
+    /// use the following ports.
     #[arg(long, env = "MILENA_LISTEN", default_value = "127.0.0.1:9092", value_name = "HOST:PORT", value_parser = listen_address)]
     pub listen: SocketAddr,
 
-    /// Folder for all data; made where it is missing. Several, on a disk each, are separated by commas: new partitions
-    /// go to the emptiest, and one that fails takes only its own partitions with it. The one that is
-    /// named first at the first start has the topics' objects. Kafka's setting log.dirs says the same.
+    /// Data directory, created if missing; same as Kafka's log.dirs. Separate several directories (one per
+    /// disk) with commas: new partitions go to the emptiest, and a failed disk affects only its own
+    /// partitions. The directory listed first at the first start also holds the cluster metadata.
     #[arg(
         long,
         global = true,
@@ -43,17 +44,16 @@ pub struct Cli {
     )]
     pub data_dir: Vec<PathBuf>,
 
-    /// Serve TLS beside plain text, at the next port, to try it out. Clients trust it by ca.crt in the data directory, the
-    /// certificate of an authority that is made there.
+    /// Also serve TLS on the next port, for testing. Generates a CA in the data directory; configure clients
+    /// to trust its ca.crt.
     #[arg(long, env = "MILENA_TLS")]
     pub tls: bool,
 
-    /// The same with a certificate of your own, in PEM, and behind it those that lead to its authority. Changed files are
-    /// taken up at once.
+    /// Like --tls, but with your own certificate chain (PEM). The files are reloaded when they change.
     #[arg(long, env = "MILENA_TLS_CERT", value_name = "FILE", requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
 
-    /// Private key of that certificate, in PEM.
+    /// Private key for --tls-cert (PEM).
     #[arg(long, env = "MILENA_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
 
@@ -61,111 +61,111 @@ pub struct Cli {
     #[arg(long, env = "MILENA_BROKERS", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub brokers: Option<u16>,
 
-    /// A broker setting by Kafka's own name, such as num.partitions=3. May be repeated; in the environment one a
-    /// line.
+    /// Kafka broker config, such as num.partitions=3. Repeatable; one per line in the environment variable.
     #[arg(long = "config", env = "MILENA_CONFIG", value_name = "KEY=VALUE", value_delimiter = '\n', value_parser = key_value)]
     pub config: Vec<(String, String)>,
 
-    /// A YAML file of Milena's objects and their Secrets, as kubectl apply takes it. KafkaMirrors are followed as the
-    /// file changes. May be repeated; in the environment one a line.
+    /// YAML file with Milena custom resources and their Secrets, as for kubectl apply. Changes to
+    /// KafkaMirrors in the file apply while running. Repeatable; one per line in the environment variable.
     #[arg(long, env = "MILENA_APPLY", value_name = "FILE", value_delimiter = '\n')]
     pub apply: Vec<PathBuf>,
 
-    /// Without Kubernetes: a user who logs in with this password, by PLAIN or SCRAM, for as long as each start names them. May be
-    /// repeated; in the environment, which other users of the machine do not see, one a line.
+    /// Standalone mode: a user and password for PLAIN or SCRAM. The password is removed at the first start
+    /// that omits the user. Repeatable; one per line in the environment variable, which other users of the
+    /// machine cannot see.
     #[arg(long = "user", env = "MILENA_USERS", hide_env_values = true, value_name = "NAME=VALUE", value_delimiter = '\n', value_parser = name_and_password)]
     pub users: Vec<(String, String)>,
 
-    /// Like --user, but once, as kafka-storage format --add-scram does it: the password stays in the data directory, where
-    /// kafka-configs changes or deletes it.
+    /// Like --user, but set only once, as with kafka-storage format --add-scram. The credentials stay in the
+    /// data directory; change or delete them with kafka-configs.
     #[arg(long = "initial-user", env = "MILENA_INITIAL_USERS", hide_env_values = true, value_name = "NAME=VALUE", value_delimiter = '\n', value_parser = name_and_password)]
     pub initial_users: Vec<(String, String)>,
 
-    /// Mechanisms of SASL by listener: Kafka's setting sasl.enabled.mechanisms, taken out of `config`.
+    /// SASL mechanisms by listener, extracted from `sasl.enabled.mechanisms` in `config`.
     #[arg(skip)]
     pub mechanisms: BTreeMap<String, Vec<Mechanism>>,
 
-    /// Racks of the brokers, in their order: Kafka's setting broker.rack, taken out of `config`.
+    /// Rack of each broker, in order, extracted from `broker.rack` in `config`.
     #[arg(skip)]
     pub racks: Vec<String>,
 
-    /// Address of the page for browsers, of probes (/livez, /readyz) and of Prometheus metrics (/metrics). Without it a broker
-    /// outside of Kubernetes takes 127.0.0.1:8080, if that is free.
+    /// Address for the web console, probes (/livez, /readyz) and Prometheus metrics (/metrics). In standalone
+    /// mode, defaults to 127.0.0.1:8080 if that port is free.
     #[arg(long, env = "MILENA_HTTP_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub http_listen: Option<SocketAddr>,
 
-    /// Address of the schema registry. Without it a broker outside of Kubernetes takes 127.0.0.1:8081, if that is free. It has
-    /// the TLS, logins and rights of the Kafka listeners.
+    /// Address for the schema registry, which shares the Kafka listeners' TLS, authentication and ACLs. In
+    /// standalone mode, defaults to 127.0.0.1:8081 if that port is free.
     #[arg(long, env = "MILENA_SCHEMAS_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub schemas_listen: Option<SocketAddr>,
 
-    /// The one Kafka listener whose clients the schema registry takes [default: all of them].
+    /// Kafka listener whose TLS and authentication the schema registry uses [default: all listeners].
     #[arg(long, env = "MILENA_SCHEMAS_LISTENER", value_name = "NAME")]
     pub schemas_listener: Option<String>,
 
-    /// Address for old tools that look for Kafka in ZooKeeper, such as kafka-topics.sh --zookeeper localhost:2181; none
-    /// without it.
+    /// Address for a ZooKeeper-compatible listener for old tools, such as kafka-topics.sh --zookeeper
+    /// localhost:2181. Disabled by default.
     #[arg(long, env = "MILENA_ZOOKEEPER_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
     pub zookeeper_listen: Option<SocketAddr>,
 
-    /// In Kubernetes: whether a client from localhost to localhost is taken for kubectl port-forward, and told that all brokers
-    /// are on localhost. Set it to false where a mesh's sidecar connects that way.
+    /// In Kubernetes: treat loopback connections as kubectl port-forward, and advertise all brokers to them
+    /// as localhost. Set to false if a service mesh sidecar connects over loopback.
     #[arg(long, env = "MILENA_PORT_FORWARDS", default_value = "true", value_name = "BOOL", action = clap::ArgAction::Set)]
     pub port_forwards: bool,
 
-    /// Memory to stay within, such as 512Mi, if that is less than the limit of the container.
+    /// Memory limit, such as 512Mi. Applies if it is lower than the container's limit.
     #[arg(long, env = "MILENA_MEMORY_LIMIT", value_name = "SIZE", value_parser = memory_size)]
     pub memory_limit: Option<usize>,
 
-    /// What to log: error, warn, info, debug, trace, or by module as in milena_broker::api=debug.
+    /// Log level: error, warn, info, debug or trace, or per module as in milena_broker::api=debug.
     #[arg(long, env = "MILENA_LOG", default_value = "info", value_name = "LEVELS")]
     pub log: String,
 
-    /// How to log: lines of text or of JSON.
+    /// Log format.
     #[arg(long, env = "MILENA_LOG_FORMAT", default_value = "text", value_name = "FORMAT")]
     pub log_format: LogFormat,
 
-    /// Where the trail goes that tells of logins, refusals and changes: a file, which is appended to, or - for standard output.
-    /// Without it: among what is logged, by the name audit.
+    /// File to append the audit log to (authentications, denials and changes), or - for stdout. By default,
+    /// audit events go to the main log with the target "audit".
     #[arg(long, env = "MILENA_AUDIT_LOG", value_name = "FILE")]
     pub audit_log: Option<PathBuf>,
 
-    /// What a process that runs already is to do; without a command a process starts.
+    /// Command for a running process. Without one, a new process starts.
     #[command(subcommand)]
     pub command: Option<Command>,
 
-    /// The cluster's bucket, and the one that it begins from.
+    /// Object storage and restore options.
     #[command(flatten)]
     pub archive: ObjectStorageArgs,
 
-    /// Set by the operator: what a broker in a pod needs to know.
+    /// Options that the operator sets for a broker pod.
     #[command(flatten)]
     pub kubernetes: KubernetesArgs,
 }
 
-/// Orders for a process that runs on the same data directory.
+/// Commands sent to the process that runs on the same data directory.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Command {
-    /// Stops one broker of a process with several: others take over what it leads. The others go on.
+    /// Stop one broker of a multi-broker process; the others take over its partitions.
     Stop {
-        /// Number of the broker.
+        /// Broker ID.
         broker: i32,
     },
-    /// Starts a broker that was stopped: it catches up, and is in sync again.
+    /// Start a stopped broker; it catches up and rejoins the ISR.
     Start {
-        /// Number of the broker.
+        /// Broker ID.
         broker: i32,
     },
-    /// Says which brokers run.
+    /// List the brokers and whether they are running.
     Brokers,
 }
 
-/// How log lines look.
+/// Format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For log collectors.
+    /// One JSON object per line.
     Json,
 }
 
@@ -173,20 +173,20 @@ const EXAMPLES: &str = "\
 Examples:
   milena-broker                                     a broker on localhost:9092
   milena-broker --brokers 3 --data-dir /tmp/three   three brokers, on ports 9092 to 9094
-  milena-broker stop 1 --data-dir /tmp/three        one of them stops, the others take over; start 1 brings it back
+  milena-broker stop 1 --data-dir /tmp/three        stop broker 1 to watch a failover; start 1 restarts it
   milena-broker --config num.partitions=3           new topics have three partitions
-  milena-broker --brokers 3 --config broker.rack=a,b,c   three brokers, in a rack each
-  milena-broker --config node.id=1,2,101            three brokers, with these ids
-  milena-broker --apply topic.yaml                  with the topics of a file
-  milena-broker --tls                               with TLS, too, on localhost:9093
+  milena-broker --brokers 3 --config broker.rack=a,b,c   three brokers, one per rack
+  milena-broker --config node.id=1,2,101            three brokers, with these IDs
+  milena-broker --apply topic.yaml                  create the topics in a file
+  milena-broker --tls                               also serve TLS on localhost:9093
 
-Any Kafka client works; with Kafka's own tools, for instance:
+Any Kafka client works. For example, with Kafka's own tools:
   kafka-topics.sh --bootstrap-server localhost:9092 --create --topic sample --partitions 1
 
 SIGTERM or Ctrl-C stops it cleanly.";
 
 impl Cli {
-    /// Takes Kafka's settings `log.dirs` and `log.dir`, where they are given, in the place of `--data-dir`.
+    /// Moves `log.dirs` or `log.dir` from `config` to `data_dir`, overriding `--data-dir`.
     #[must_use]
     pub fn with_log_dirs(mut self) -> Cli {
         for name in ["log.dir", "log.dirs"] {
@@ -199,8 +199,8 @@ impl Cli {
         self
     }
 
-    /// Takes Kafka's setting `broker.rack` out of the settings: one rack for all brokers of this process, or as many
-    /// as there are brokers, separated by commas.
+    /// Moves `broker.rack` from `config` to `racks`. It is one rack for all brokers, or a comma-separated
+    /// rack for each.
     #[must_use]
     pub fn with_racks(mut self) -> Cli {
         if let Some((_, value)) = self.config.iter().rfind(|(key, _)| key == "broker.rack") {
@@ -210,14 +210,14 @@ impl Cli {
         self
     }
 
-    /// Takes one of Kafka's settings out of `config`; what was said last counts.
+    /// Removes a key from `config` and returns its last value.
     pub fn take_setting(&mut self, name: &str) -> Option<String> {
         let given = self.config.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.clone());
         self.config.retain(|(key, _)| key != name);
         given
     }
 
-    /// The rack of the broker of that number in this process, where it has one.
+    /// Returns the rack of the broker with this index in the process, if any.
     pub fn rack(&self, number: i32) -> Option<&str> {
         let rack = match self.racks.as_slice() {
             [all] => Some(all),
@@ -227,7 +227,7 @@ impl Cli {
     }
 }
 
-/// `host:port`, where the host is an address or `localhost`.
+/// Parses `host:port`, where the host is an IP address or `localhost`.
 fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let wrong = || format!("'{text}' is not HOST:PORT, such as 127.0.0.1:9092, 0.0.0.0:9092 or [::]:9092");
     match text.strip_prefix("localhost:") {
@@ -240,15 +240,16 @@ fn memory_size(text: &str) -> Result<usize, String> {
     let bytes = text.parse().ok().or_else(|| usize::try_from(milena_admin::units::parse_size(text)?).ok());
     let bytes = bytes.filter(|bytes| *bytes >= SMALLEST_LIMIT);
     bytes.ok_or_else(|| {
-        format!("'{text}' is no size of at least {}Mi, such as 512Mi or 2Gi", SMALLEST_LIMIT >> 20)
+        format!("'{text}' is not a size of at least {}Mi, such as 512Mi or 2Gi", SMALLEST_LIMIT >> 20)
     })
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        // What was given instead may be a line of a key.
-        _ => Err("KEY=VALUE is expected, such as num.partitions=3; PEM stays in its file".to_owned()),
+        // Do not echo the input: it may be a line of a private key.
+        _ => Err("expected KEY=VALUE, such as num.partitions=3; pass PEM data as a file path, not inline"
+            .to_owned()),
     }
 }
 
@@ -257,7 +258,7 @@ fn name_and_password(text: &str) -> Result<(String, String), String> {
         Some((name, password)) if !name.is_empty() && !password.is_empty() => {
             Ok((name.to_owned(), password.to_owned()))
         }
-        _ => Err("a name and a password are expected, such as alice=secret".to_owned()),
+        _ => Err("expected NAME=PASSWORD, such as alice=secret".to_owned()),
     }
 }
 

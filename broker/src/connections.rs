@@ -1,6 +1,8 @@
-//! Connections from their first byte to their last: [`ports`] accepts clients, [`login`] lets them in, [`client`] hands their
-//! requests to the APIs in order. Brokers and the operator come by the [`internal_port`], clients of the registry by
-//! that for [`schemas`].
+//! Listeners and connection handling.
+//!
+//! [`ports`] accepts clients, [`login`] authenticates them, and [`client`] dispatches their requests in
+//! order. Brokers and the operator connect to the [`internal_port`], and schema registry clients to
+//! [`schemas`].
 
 mod client;
 mod internal_port;
@@ -17,9 +19,9 @@ pub use internal_port::serve_internal_port;
 pub use ports::serve_clients;
 pub use schemas::serve_schemas;
 
-/// Ends when the broker is to stop.
+/// Completes when the broker must stop.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A sender that is gone has stopped, too.
+    // A dropped sender also means stop.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 

@@ -1,5 +1,5 @@
-//! This broker's data directories: which partition's log is in which of them, moves between them, retention, compaction, and
-//! files that nothing needs any more. What clients do with a log is in [`milena_replicas`], which knows nothing of this.
+//! Manages this broker's log directories: replica placement, moves between directories, retention, compaction
+//! and cleanup. Reads and writes are in [`milena_replicas`], which does not depend on this module.
 
 mod away;
 mod cleaner;

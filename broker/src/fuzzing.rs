@@ -1,4 +1,4 @@
-//! Decoders that are private otherwise, for the fuzz targets of `tests/fuzz`.
+//! Exposes private decoders to the fuzz targets in `tests/fuzz`.
 
 use std::path::Path;
 
@@ -9,18 +9,19 @@ use milena_crds::partition::{Generation, Member};
 use milena_node::peers::{wire, wire::PartitionAnswer};
 use milena_protocol::{FramePiece, Records};
 
-/// What another broker says: the first byte tells what it is taken for. What is understood is written as it came.
+/// Decodes an inter-broker message, whose type the first byte selects, and checks that it re-encodes to the
+/// same bytes.
 ///
 /// # Panics
-/// It is not: that is a fault of this crate.
+/// If the round trip fails, which is a bug.
 pub fn exchange(input: &[u8]) {
     let Some((kind, frame)) = input.split_first() else { return };
     let frame = Bytes::copy_from_slice(frame);
     match kind % 4 {
         0 => {
             if let Ok(hello) = wire::Hello::decode(frame.clone()) {
-                assert!(wire::is_exchange(&frame), "a hello that is none");
-                assert!(frame.starts_with(&hello.encode()), "a hello is written otherwise than read");
+                assert!(wire::is_exchange(&frame), "a decoded hello is not recognized as one");
+                assert!(frame.starts_with(&hello.encode()), "hello does not round-trip");
             }
         }
         1 => drop(wire::Welcome::decode(frame)),
@@ -31,20 +32,20 @@ pub fn exchange(input: &[u8]) {
                 asks.iter().for_each(|(slot, ask)| written.push(*slot, ask));
                 assert!(
                     asks.is_empty() || frame.starts_with(&written.take_frame()),
-                    "asks are written otherwise"
+                    "requests do not round-trip"
                 );
             }
         }
         _ => {
             if let Ok(told) = wire::decode_answers(frame.clone()) {
                 let written = written(told);
-                assert!(written.is_empty() || frame.starts_with(&written), "answers are written otherwise");
+                assert!(written.is_empty() || frame.starts_with(&written), "responses do not round-trip");
             }
         }
     }
 }
 
-/// The frame of these answers without its length; nothing where they are too long for one.
+/// Encodes the responses without the length prefix. Returns no bytes if they exceed one frame.
 fn written(all: Vec<PartitionAnswer<Bytes>>) -> Vec<u8> {
     let placed = all.into_iter().map(|PartitionAnswer { slot, leader_epoch, offset, answer, records }| {
         let records = Records::Memory(records);
@@ -58,7 +59,7 @@ fn written(all: Vec<PartitionAnswer<Bytes>>) -> Vec<u8> {
     bytes.split_off(bytes.len().min(4))
 }
 
-/// A frame of each kind that [`exchange`] takes.
+/// Returns a seed input of each message type for [`exchange`].
 pub fn exchange_examples() -> Vec<Vec<u8>> {
     let hello = [&[0, 0x4d, 0x49, 0, 1][..], &[0; 16]].concat();
     let ask = [&[2, 0, 0, 0, 2, 0, 0, 0, 1, 1][..], &[1; 36], &[0, 0, 0, 2, 2]].concat();
@@ -68,13 +69,13 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     vec![hello, welcome, ask, told(0, &[]), told(1, &[1; 12]), told(2, &[1; 8]), told(3, &records)]
 }
 
-/// Reads the log of Kafka's metadata quorum in a folder.
+/// Reads a KRaft metadata log in a directory.
 pub fn quorum(folder: &Path) {
     let _ = quorum::position(folder);
     let _ = quorum::read(folder);
 }
 
-/// Reads a file of what a broker remembers of the cluster, and goes on from that.
+/// Reads a broker's saved cluster state, then updates it.
 pub fn remembered(file: &Path) {
     let generation = Generation { disk: 1, unclean_starts: 0 };
     if let Ok(mut memory) = Memory::open(vec![Home::file(file.to_path_buf())], 1, generation) {

@@ -1,4 +1,4 @@
-//! Probes, metrics and the page over HTTP.
+//! The HTTP server for probes, metrics and the web console.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use tracing::debug;
 
 use crate::{page::Served, process::BrokerProcess, traffic::Recorder};
 
-/// Connections at a time: kubelet, a scraper or two, and browsers, which keep six each. One more takes the place of another: a
-/// probe is answered at once, however many others are open.
+/// Maximum number of connections: the kubelet, scrapers, and browsers with 6 each. A new connection evicts
+/// another, so that probes are always answered.
 const MAX_CONNECTIONS: usize = 256;
-/// What the page is asked at a time; more waits, and never holds up a probe.
+/// Maximum number of concurrent console requests. Others wait, without delaying probes.
 const MAX_PAGE_REQUESTS: usize = 16;
-/// The same for what brings a body. Whoever sends one slowly holds up nobody who only looks.
+/// Separate limit for console requests with a body, so that slow uploads cannot block reads.
 const MAX_PAGE_CHANGES: usize = 4;
-/// A request's headers may include tokens and the cookies of proxies.
+/// Allows large headers, because they may include tokens and proxy cookies.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 
-/// Everything that is served.
+/// State of the HTTP server.
 struct Site {
     process: Arc<dyn BrokerProcess>,
     traffic: Arc<Recorder>,
@@ -36,7 +36,7 @@ struct Site {
     page_changes: Semaphore,
 }
 
-/// Serves `/livez`, `/readyz`, `/metrics` and the page for as long as the process lives.
+/// Serves `/livez`, `/readyz`, `/metrics` and the web console for the life of the process.
 pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
     let traffic = Recorder::start(process.clone());
     let page = Served::page(process.clone(), traffic.clone());
@@ -64,7 +64,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
                 ended = http => if let Err(error) = ended {
                     debug!(%error, "HTTP connection ended");
                 },
-                () = place.lost() => debug!("an HTTP connection makes room for another"),
+                () = place.lost() => debug!("evicted an HTTP connection: too many connections"),
             }
         });
     }
@@ -94,14 +94,14 @@ impl Site {
     }
 }
 
-/// Answers what programs ask; all else is the page's.
+/// Handles probes, metrics and `/traffic`. Returns `None` for paths that belong to the console.
 fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Bytes>>> {
     let process = &site.process;
     let response = match request.uri().path() {
         "/livez" | "/readyz" | "/metrics" | "/traffic"
             if request.method() != Method::GET && request.method() != Method::HEAD =>
         {
-            text(StatusCode::METHOD_NOT_ALLOWED, "GET is served here\n".to_owned())
+            text(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported\n".to_owned())
         }
         "/livez" => text(StatusCode::OK, "ok\n".to_owned()),
         "/readyz" => match process.not_ready() {
@@ -114,7 +114,7 @@ fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Byte
             response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(openmetrics));
             response
         }
-        // Other brokers' pages add it up.
+        // Other brokers' consoles aggregate this.
         "/traffic" => Response::new(Full::new(Bytes::from(site.traffic.traffic().encode()))),
         _ => return None,
     };

@@ -1,8 +1,12 @@
-//! The broker: the Kafka protocol, the log and its coordination, in one process.
+//! Milena's Kafka broker.
 //!
-//! A request comes in at `connections`, is looked up in the table of [`api`], and is answered from the
-//! [`milena_replicas::View`]: the picture of the cluster and this broker's replicas. The picture comes from
-//! [`milena_control`], which is Kubernetes or, embedded, this process itself.
+//! [`run::run`] starts it from a [`cli::Cli`], and [`start_temporary`] starts one inside a test. A request
+//! arrives in `connections`, is dispatched through the table in [`api`], and is answered from one immutable
+//! [`milena_replicas::View`]: the metadata image and this broker's replicas.
+//!
+//! Images come from a [`milena_control`] control plane, which is Kubernetes or, in standalone mode, this
+//! process. [`disks::Manager`] opens logs and applies leadership before it publishes an image to request
+//! handlers.
 
 pub mod api;
 mod broker;

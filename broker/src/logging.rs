@@ -1,4 +1,4 @@
-//! Logs: one line an event, to standard error. The trail may go elsewhere.
+//! Sets up logging: one line per event on stderr, with an optional separate audit log.
 
 use std::{fs::OpenOptions, io, io::IsTerminal, path::Path};
 
@@ -28,15 +28,17 @@ const MODULE_ALIASES: Aliases = &[
     ("milena_broker::stalls", "milena_replicas::stalls"),
 ];
 
-/// Most lines that wait for standard error to take them; a slower reader misses the others.
+/// Maximum number of buffered lines. Further lines are dropped if the reader is too slow.
 const LINES: usize = 4096;
 
-/// Starts logging, until the answer is dropped. What `--log` says is a level, or levels by module as in
-/// `info,milena_broker::api=debug`; the trail is there at every level, unless `audit=off` stands there. Standard error may be a
-/// file on a busy disk, or a pipe that nobody reads: a thread of its own waits for it, and no client.
+/// Starts logging, which lasts until the returned guards are dropped.
+///
+/// `--log` is a level, or levels by module as in `info,milena_broker::api=debug`. The audit log is on at
+/// every level, unless `audit=off` is given. A dedicated thread writes the lines, so a busy disk or a full
+/// pipe never blocks clients.
 ///
 /// # Errors
-/// Levels that cannot be read, or a file that cannot be written.
+/// The levels are invalid, or the audit log cannot be opened.
 pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let (levels, format) = (&cli.log, cli.log_format);
     let levels = levels::parse(&format!("{TARGET}=info,{levels}"))
@@ -72,7 +74,8 @@ fn open(path: &Path) -> Result<(NonBlocking, WorkerGuard), String> {
     file.map(writer).map_err(|error| format!("--audit-log {}: {error}", path.display()))
 }
 
-/// Has events written as lines. Those of the trail name their target in text, too: collectors know them by it.
+/// Builds a formatting layer. Audit lines include their target in text format too, because collectors filter
+/// on it.
 fn lines<S>(
     to: NonBlocking,
     format: LogFormat,

@@ -1,5 +1,4 @@
-//! Logins: a client says who it is by the messages of a SASL mechanism, or has shown a certificate. What it sends meanwhile is
-//! read in [`milena_net`].
+//! Client authentication by SASL or client certificate. The messages are read by [`milena_net`].
 
 mod exchange;
 pub mod http;
@@ -44,35 +43,35 @@ use exchange::{Exchange, Step};
 use passwords::Passwords;
 pub use tokens::Tokens;
 
-/// A client logs in again no more often.
+/// Minimum interval between re-authentications on a connection.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
 
-/// Memory for longer messages of all who have not logged in yet, in bytes. Passwords, and tokens of ServiceAccounts, do
-/// without.
+/// Memory budget in bytes for large messages from unauthenticated clients. Passwords and ServiceAccount
+/// tokens are too small to need it.
 const MEMORY: usize = 16 << 20;
 
-/// So many listeners' rules for certificates are kept: more than a cluster has.
+/// Maximum number of cached principal mapping rule sets, which is more than a cluster has listeners.
 const RULES: usize = 64;
 
-/// What the logins of all connections share.
+/// Authentication state shared by all connections.
 pub struct Logins {
     node: Arc<Node>,
-    /// Connections whose clients have not logged in yet.
+    /// Connections that have not authenticated yet.
     pub pending: PendingConnections,
-    /// Tokens and their issuers.
+    /// Token validation.
     pub tokens: Tokens,
-    /// Mechanisms by listener, where Kafka's settings give one several.
+    /// Mechanisms by listener, from `sasl.enabled.mechanisms`.
     pub mechanisms: OnceLock<BTreeMap<String, Vec<Mechanism>>>,
     passwords: Passwords,
     memory: Limits,
-    /// Rules for subjects of certificates, as listeners have them. To read them takes longer than to apply them.
+    /// Parsed principal mapping rules by their text, because parsing costs more than applying them.
     rules: Mutex<HashMap<String, Arc<MappingRules>>>,
-    /// It is told once that secrets can be read on their way.
+    /// Ensures that the warning about unencrypted credentials is logged once.
     readable: Once,
 }
 
 impl Logins {
-    /// No client has logged in yet.
+    /// Creates the state for a broker.
     pub fn new(node: Arc<Node>) -> Logins {
         Logins {
             node,
@@ -86,18 +85,18 @@ impl Logins {
         }
     }
 
-    /// The memory for messages of clients that have not logged in yet.
+    /// Returns the memory budget for unauthenticated clients.
     pub fn memory(&self) -> &Limits {
         &self.memory
     }
 
-    /// Counts a client that has logged in.
+    /// Records a successful authentication in the metrics and the audit log.
     pub fn admit(&self, peer: &Peer, mechanism: &str) {
         self.node.metrics.successful_logins.inc();
         self.node.trail.logged_in(&peer.principal.load(), peer.remote, &peer.listener.name, mechanism);
     }
 
-    /// Counts a login that has failed, and tells why.
+    /// Records a failed authentication in the metrics and the audit log.
     pub fn refuse(&self, peer: &Peer, mechanism: &str, reason: &Denied) {
         self.node.metrics.failed_logins.inc();
         self.node.trail.login_refused(reason, peer.remote, &peer.listener.name, mechanism);
@@ -117,19 +116,19 @@ impl Logins {
     }
 }
 
-/// How a client says who it is.
+/// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// A password as it is.
+    /// PLAIN.
     Plain,
-    /// A proof that it knows a password.
+    /// SCRAM-SHA-256 or SCRAM-SHA-512.
     Scram(ScramMechanism),
-    /// A token.
+    /// OAUTHBEARER.
     OAuthBearer,
 }
 
 impl Mechanism {
-    /// Its name in SASL.
+    /// Returns the SASL name.
     pub fn name(self) -> &'static str {
         match self {
             Mechanism::Plain => "PLAIN",
@@ -138,13 +137,13 @@ impl Mechanism {
         }
     }
 
-    /// The one of that name among those that take a password.
+    /// Returns the password mechanism with this name, ignoring case.
     pub fn of_passwords(name: &str) -> Option<Mechanism> {
         let mut all = ScramMechanism::ALL.into_iter().map(Mechanism::Scram).chain([Mechanism::Plain]);
         all.find(|known| known.name().eq_ignore_ascii_case(name))
     }
 
-    /// That of a listener; none where it has none of SASL.
+    /// Returns a listener's mechanism, or `None` for mTLS.
     fn of(authentication: &ListenerAuthentication) -> Option<Mechanism> {
         Some(match authentication.kind {
             AuthenticationType::ServiceAccount | AuthenticationType::OAuth => Mechanism::OAuthBearer,
@@ -156,32 +155,32 @@ impl Mechanism {
     }
 }
 
-/// How far a client has come with its login.
+/// Authentication state of one connection.
 pub struct Login {
     listener: Arc<ServedListener>,
-    /// None where it does not log in by SASL.
+    /// `None` if the listener does not use SASL.
     mechanism: Option<Mechanism>,
     stage: Stage,
-    /// When it has to have logged in again.
+    /// Session expiry, before which the client must re-authenticate.
     ends: Option<Instant>,
-    /// When it began to log in again last.
+    /// Start of the last re-authentication.
     begun_again: Option<Instant>,
 }
 
 enum Stage {
-    /// The client may ask for versions, and has to name a mechanism.
+    /// Expecting ApiVersions or SaslHandshake.
     Greeting,
-    /// The mechanism's messages are next; where the client named it in version 0, without Kafka's header.
+    /// Expecting the mechanism's messages. After SaslHandshake v0 they are raw, without Kafka headers.
     Exchange { exchange: Exchange, is_raw: bool },
-    /// The client has logged in, or need not.
+    /// Authenticated, or no authentication is required.
     Done,
 }
 
-/// A login that has failed.
+/// A failed authentication.
 pub struct Failure {
-    /// Why.
+    /// The reason.
     pub reason: Denied,
-    /// What the client is told.
+    /// Response to send before closing the connection.
     pub answer: Option<ResponseFrame>,
 }
 
@@ -196,10 +195,11 @@ pub(crate) fn silent(reason: impl std::fmt::Display) -> Failure {
 }
 
 impl Login {
-    /// That of a new connection, whose certificate may say already who the client is.
+    /// Creates the state for a new connection. On an mTLS listener, this sets the principal from the
+    /// certificate.
     ///
     /// # Errors
-    /// Its certificate names nobody.
+    /// The certificate does not map to a principal.
     pub fn begin(logins: &Logins, peer: &Peer) -> Result<Login, Denied> {
         let listener = peer.listener.clone();
         let authentication = listener.authentication.as_ref();
@@ -211,50 +211,53 @@ impl Login {
         if is_secret && listener.tls.is_none() {
             logins.readable.call_once(|| {
                 let listener = &listener.name;
-                warn!(listener, "passwords and tokens come in plain text: others can read them on their way");
+                warn!(
+                    listener,
+                    "listener accepts passwords or tokens without TLS; they can be read in transit"
+                );
             });
         }
         let stage = if mechanism.is_some() { Stage::Greeting } else { Stage::Done };
         Ok(Login { listener, mechanism, stage, ends: None, begun_again: None })
     }
 
-    /// Whether the next message belongs to the login.
+    /// Returns whether authentication is still in progress.
     pub fn is_pending(&self) -> bool {
         !matches!(self.stage, Stage::Done)
     }
 
-    /// Whether a request is the one that is answered before a login as after it: ApiVersions.
+    /// Returns whether the request is ApiVersions, which is allowed before authentication.
     pub fn lets_through(&self, frame: &[u8]) -> bool {
         matches!(self.stage, Stage::Greeting)
             && frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
     }
 
-    /// Whether a request begins another login of a client whose first one ends some time.
+    /// Returns whether the request starts a re-authentication of a session that expires.
     pub fn begins_again(&self, frame: &[u8]) -> bool {
         self.ends.is_some()
             && frame.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
             && self.begun_again.is_none_or(|begun| begun.elapsed() >= BETWEEN_LOGINS)
     }
 
-    /// Whether the client has to log in again before it asks for anything else.
+    /// Returns whether the session has expired.
     pub fn has_ended(&self) -> bool {
         self.ends.is_some_and(|ends| Instant::now() >= ends)
     }
 
-    /// Whether it is tokens that clients log in with.
+    /// Returns whether the mechanism is OAUTHBEARER.
     pub fn takes_tokens(&self) -> bool {
         self.mechanism == Some(Mechanism::OAuthBearer)
     }
 
-    /// The name of the way to log in.
+    /// Returns the mechanism's name, or `TLS` without SASL.
     pub fn mechanism(&self) -> &'static str {
         self.mechanism.map_or("TLS", Mechanism::name)
     }
 
-    /// Answers a message of the login.
+    /// Handles an authentication message.
     ///
     /// # Errors
-    /// It has failed: the connection is to be closed.
+    /// Authentication failed, and the connection must be closed.
     pub async fn answer(
         &mut self,
         logins: &Arc<Logins>,
@@ -291,7 +294,10 @@ impl Login {
             }
             (_, key) => {
                 let name = key.map_or_else(|_| format!("API {}", head.api_key), |key| format!("{key:?}"));
-                Err(silent(format!("{name} was asked for before a login by {}", self.mechanism())))
+                Err(silent(format!(
+                    "unexpected {name} request before {} authentication completed",
+                    self.mechanism()
+                )))
             }
         }
     }
@@ -304,7 +310,7 @@ impl Login {
         body: Bytes,
     ) -> Result<ResponseFrame, Failure> {
         let request: SaslHandshakeRequest = decode(head, body)?;
-        // A client that logs in again stays with the mechanism, as in Kafka.
+        // As in Kafka, re-authentication must use the same mechanism.
         let several = logins.mechanisms.get().and_then(|all| all.get(&self.listener.name));
         let several = several.filter(|_| self.mechanism.is_some() && self.ends.is_none());
         let mut served = several.map_or(self.mechanism.as_slice(), Vec::as_slice).to_vec();
@@ -322,7 +328,11 @@ impl Login {
         let reason = match (self.mechanism, served.first()) {
             (Some(_), None) => "passwords and tokens would be sent in plain text: set tls: true".to_owned(),
             _ => {
-                format!("the client asks for {:?}, the listener has {}", request.mechanism, self.mechanism())
+                format!(
+                    "the client requested mechanism {:?}, but the listener uses {}",
+                    request.mechanism,
+                    self.mechanism()
+                )
             }
         };
         let answer = respond::<SaslHandshakeRequest>(head, &response).ok();
@@ -334,7 +344,8 @@ impl Login {
         self.listener.tls.is_some() || allows
     }
 
-    /// Answers a message of the mechanism; also says for how many milliseconds the login holds, 0 for ever.
+    /// Handles one mechanism message. Returns the response and the session lifetime in milliseconds, 0 if
+    /// unlimited.
     async fn step(
         &mut self,
         logins: &Arc<Logins>,
@@ -364,7 +375,7 @@ impl Login {
         }
     }
 
-    /// For how long a login holds at most.
+    /// Returns the maximum session lifetime.
     fn longest_session(&self, logins: &Logins) -> Option<Duration> {
         let way = self.listener.authentication.as_ref()?;
         let own = way.max_seconds_without_reauthentication.and_then(|seconds| u64::try_from(seconds).ok());
@@ -373,7 +384,7 @@ impl Login {
             .filter(|longest| !longest.is_zero())
     }
 
-    /// What a client is told whose login has failed, in Kafka's words.
+    /// Returns the error message for the client, in Kafka's wording.
     fn told(&self, reason: &Denied) -> StrBytes {
         let what = if self.ends.is_some() { "re-authentication" } else { "authentication" };
         let usual = || {
@@ -386,7 +397,8 @@ impl Login {
     }
 }
 
-/// A client that logs in again stays the same user: what it does on this connection was allowed to that one.
+/// Checks that re-authentication keeps the principal, because work in progress on the connection was
+/// authorized for it.
 fn check_same(before: &ArcSwap<Principal>, now: &Principal) -> Result<(), Denied> {
     let before = before.load();
     if before.name() == now.name() {
@@ -399,7 +411,7 @@ fn check_same(before: &ArcSwap<Principal>, now: &Principal) -> Result<(), Denied
     )))
 }
 
-/// The user whom the client's certificate names.
+/// Returns the principal of the client's certificate.
 fn named_by_certificate(
     logins: &Logins,
     peer: &Peer,
@@ -407,13 +419,13 @@ fn named_by_certificate(
 ) -> Result<Principal, Denied> {
     let certificate = peer.certificates.get().and_then(|chain| chain.first());
     let subject = certificate.and_then(|certificate| subject_of(certificate));
-    let subject = subject.ok_or_else(|| Denied::silently("the client has shown no certificate"))?;
+    let subject = subject.ok_or_else(|| Denied::silently("the client presented no certificate"))?;
     let Some(rules) = &authentication.principal_mapping_rules else { return Ok(Principal::user(subject)) };
     let rules =
         logins.rules(rules).map_err(|error| Denied::silently(format!("principalMappingRules: {error}")))?;
     let user = rules.user(&subject);
     user.map(Principal::user)
-        .ok_or_else(|| Denied::silently(format!("no rule of principalMappingRules fits {subject:?}")))
+        .ok_or_else(|| Denied::silently(format!("no rule in principalMappingRules matches {subject:?}")))
 }
 
 fn decode<R: ApiRequest>(head: &RequestHead, mut body: Bytes) -> Result<R, Failure> {
@@ -424,7 +436,7 @@ fn respond<R: ApiRequest>(head: &RequestHead, response: &R::Response) -> Result<
     response_frame::<R>(head.api_version, head.correlation_id, response).map_err(silent)
 }
 
-/// An answer without Kafka's header.
+/// Builds a response frame without a Kafka header.
 fn raw(answer: Vec<u8>) -> Result<ResponseFrame, milena_protocol::EncodeError> {
     let mut frame = FrameWriter::default();
     frame.tail().put_slice(&answer);

@@ -1,4 +1,4 @@
-//! `milena-broker`: one command, and there is a broker on localhost:9092.
+//! The `milena-broker` binary.
 
 use std::{env, path::Path, process::ExitCode};
 
@@ -8,7 +8,7 @@ use milena_broker::{cli::Cli, logging, memory, run};
 static HEAP: milena_system::Heap = milena_system::Heap;
 
 fn main() -> ExitCode {
-    // An image has one file for both programs: most of what is in them is the same.
+    // Images ship one binary for both the broker and the CLI, because they share most of their code.
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("milena")) {
         return milena_cli::run();
     }

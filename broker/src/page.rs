@@ -1,4 +1,5 @@
-//! What the page needs of the process that serves it: a way to the cluster, and what all brokers took and gave.
+//! Connects the web console to this process: client configuration for the cluster, and the traffic of all
+//! brokers.
 
 mod reach;
 
@@ -20,19 +21,19 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::{process::BrokerProcess, traffic::Recorder};
 use reach::{SameCluster, choose, login_ways, sasl_for};
 
-/// What another broker counted is waited for so long.
+/// Timeout for fetching another broker's traffic samples.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
-/// More than what it counted takes.
+/// Maximum size of those samples in bytes.
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
-/// The brokers of this process, as the page sees them.
+/// The console's [`Host`], backed by the brokers of this process.
 pub struct Served {
     process: Arc<dyn BrokerProcess>,
     recorder: Arc<Recorder>,
 }
 
 impl Served {
-    /// The page of these brokers.
+    /// Creates the console for these brokers.
     pub fn page(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Page {
         Page::new(Arc::new(Served { process, recorder }))
     }
@@ -59,7 +60,7 @@ impl Host for Served {
         }
         config.bootstrap = Config::new(&addresses.join(",")).bootstrap;
         config.client_id = "milena-page".to_owned();
-        // People wait for less than programs do.
+        // Use short timeouts, because a user is waiting.
         config.patience = Duration::from_secs(3);
         config.answer = Duration::from_secs(20);
         Ok(config)
@@ -112,7 +113,7 @@ impl Host for Served {
 }
 
 impl Served {
-    /// Addresses of brokers in other processes.
+    /// Returns the pod IPs of live brokers in other processes.
     fn other_pods(&self) -> Vec<Arc<str>> {
         let own = self.process.brokers();
         let Some(broker) = own.first() else { return Vec::new() };
@@ -123,8 +124,8 @@ impl Served {
     }
 }
 
-/// Where this broker takes clients. In a pod it is the pod's own address: a client that comes over loopback there is taken for
-/// a port-forward, and sent to ports of its own machine.
+/// Returns this broker's client address. In a pod it is the pod IP, because a loopback client would be
+/// treated as a port-forward and redirected to localhost ports.
 fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
     let view = broker.view();
     let info = view.image.brokers.get(&broker.id)?;
@@ -133,7 +134,7 @@ fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
     Some(host_and_port(host, port))
 }
 
-/// What the broker in another pod counted; none where it does not say in time, or is of a release that cannot.
+/// Fetches another broker's traffic samples. Returns `None` on timeout or if its release does not serve them.
 async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
     let ask = async {
         let tcp = TcpStream::connect((pod.as_ref(), names::HTTP_PORT)).await.ok()?;

@@ -1,17 +1,17 @@
-//! A process with one broker or several, as probes, metrics and the page see it.
+//! The view of a broker process that probes, metrics and the web console use.
 
 use std::sync::Arc;
 
 use milena_node::node::Node;
 
-/// What is asked over HTTP.
+/// A process with one or more brokers.
 pub trait BrokerProcess: Send + Sync + 'static {
-    /// Why this process does not serve yet, or no longer; none where it does.
+    /// Returns the reason why the process is not ready, or `None` if it is ready.
     fn not_ready(&self) -> Option<String>;
-    /// All metrics in the Prometheus text format.
+    /// Returns all metrics in the Prometheus text format.
     fn metrics(&self) -> String;
-    /// The brokers that run in this process.
+    /// Returns the brokers that run in this process.
     fn brokers(&self) -> Vec<Arc<Node>>;
-    /// Names under which this process is reached, besides localhost.
+    /// Returns the host names of this process, besides localhost.
     fn names(&self) -> Vec<String>;
 }

@@ -1,5 +1,5 @@
-//! Partitions moved between brokers on behalf of clients: checked here, decided by the control plane, and answered once
-//! this broker sees that it has begun.
+//! Partition reassignments requested by clients. They are validated here, submitted to the control plane, and
+//! answered once this broker sees that they have started.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,12 +15,12 @@ use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
 use milena_node::{assignments, node::Node};
 use milena_replicas::View;
 
-/// Has partitions of a topic moved: to the replicas that are named, or, where none are, back to where they were before
-/// they began to move. `may_change`: the number of replicas may change. Answers the partitions that do not move, and
-/// why.
+/// Reassigns partitions of a topic to the given replicas, or cancels a reassignment if the replicas are
+/// `None`. `may_change` allows the replication factor to change. Returns the rejected partitions with their
+/// errors.
 ///
 /// # Errors
-/// Why none moves: the control plane's refusal, or REQUEST_TIMED_OUT.
+/// The control plane rejected the whole request, or it timed out (REQUEST_TIMED_OUT).
 pub async fn reassign(
     node: &Node,
     name: &str,
@@ -64,15 +64,15 @@ pub async fn reassign(
     };
     node.wait_for(wait, begun).await.ok_or_else(|| {
         let message = format!(
-            "The move of partitions of '{name}' is asked for and has not begun after {wait:?}: look at the events of \
-             its KafkaTopic and at the operator's log."
+            "The reassignment of '{name}' was submitted but has not started after {wait:?}: check the events of \
+             its KafkaTopic and the operator's log."
         );
         Refusal::new(ResponseError::RequestTimedOut, message)
     })?;
     Ok(refused)
 }
 
-/// The replicas that a partition is to have.
+/// Validates the request for one partition, and returns its target replicas.
 fn check(
     image: &ClusterImage,
     topic: &Topic,
@@ -88,15 +88,17 @@ fn check(
         if state.is_reassigning() {
             return Ok(state.original());
         }
-        let message = format!("Partition {index} of '{}' does not move.", topic.name);
+        let message = format!("Partition {index} of '{}' is not being reassigned.", topic.name);
         return Err(Refusal::new(ResponseError::NoReassignmentInProgress, message));
     };
     let refuse = |message| Refusal::new(ResponseError::InvalidReplicaAssignment, message);
     assignments::check_replicas(image, &replicas).map_err(refuse)?;
     if state.original().len() + replicas.len() > MAX_REPLICAS {
-        return Err(refuse(format!("A partition has at most {MAX_REPLICAS} replicas while it moves.")));
+        return Err(refuse(format!(
+            "A partition has at most {MAX_REPLICAS} replicas during a reassignment."
+        )));
     }
-    // Of one that moves, what it is to have counts, as in Kafka.
+    // During a reassignment, compare with the target replicas, as Kafka does.
     let before = state.target().len();
     if !may_change && replicas.len() != before {
         let message = format!(
@@ -108,9 +110,9 @@ fn check(
     Ok(replicas)
 }
 
-/// What the topic asks for from then on of each partition, where all of them will have one number of replicas and it is
-/// another than now. Where they differ, what it asks for stays, and the control plane leaves them alone; so it does where
-/// the topic asks for none.
+/// Returns the topic's new replication factor, if all partitions will have the same one and it differs from
+/// the spec. If they differ from each other, or the spec sets none, the spec is unchanged and the control
+/// plane leaves them alone.
 fn new_count(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Option<i32> {
     let count = |index: i32| match moves.get(&index) {
         Some(target) => target.len(),

@@ -1,6 +1,9 @@
-//! What this broker answers the operator: how far its logs go, for a recovery election (rule 8); which states it remembers,
-//! after etcd was restored (rule 13); which topics lie in its log directories that it does not serve, before topics are made
-//! (rule 12); how full its disks are and how much traffic it has, for the balance by load; how far its mirrors are (rule 15).
+//! Answers the operator's queries:
+//! - log end offsets, for a recovery election (rule 8)
+//! - the latest known partition states, after etcd was restored (rule 13)
+//! - unserved topics on disk, before topics are created (rule 12)
+//! - disk usage and traffic, for load balancing
+//! - mirror progress (rule 15)
 
 mod usage;
 
@@ -25,7 +28,7 @@ use crate::{
     disks::{generation, unserved},
 };
 
-/// The frame of the answer to a question.
+/// Returns the response frame for a query.
 pub fn answer(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
@@ -46,7 +49,7 @@ pub fn answer(broker: &Broker, question: &Request) -> Vec<u8> {
     }
 }
 
-/// What this broker says of each mirror.
+/// Returns this broker's report for each mirror.
 pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     let (mut reports, view) = (broker.mirrors.reports(), broker.node.view());
     for report in &mut reports {
@@ -61,12 +64,12 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// What is known of these partitions: those whose log is open here, and that by the newest state, of that leader
-/// epoch at least, nobody leads. From then on everything up to that epoch is refused there.
+/// Reports the log ends of the requested partitions that are open here and, in their latest state, are
+/// leaderless at the requested leader epoch or later. Afterward, each rejects everything up to that epoch.
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
-        // What is refused has to be on disk before the answer leaves.
+        // The fencing must be on disk before the response is sent.
         return BTreeMap::new();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
@@ -74,15 +77,15 @@ pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<Pa
         let report = partition.report(*epoch)?;
         info!(
             broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
-            "told how far the log goes, for a recovery election"
+            "reported the log end offset for a recovery election"
         );
         Some((*key, report))
     };
     asked.iter().filter_map(report).collect()
 }
 
-/// Topics with higher ids than `after` that lie in the log directories, or are remembered, and are not served. None while
-/// the cluster is not known yet, or a directory cannot be read.
+/// Returns the unserved topics with IDs above `after` that are on disk or in the saved state. Returns `None`
+/// if the metadata is not loaded yet, or a directory cannot be read.
 fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
     let view = node.view();
     if !node.is_ready() || view.image.from_memory {
@@ -99,7 +102,7 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
     }
     for dir in node.dirs.in_service() {
         let logs = unserved(dir, &view.image, &view.hosted);
-        let logs = logs.inspect_err(|error| warn!(%error, "cannot say which topics lie here")).ok()?;
+        let logs = logs.inspect_err(|error| warn!(%error, "cannot list the topics on disk")).ok()?;
         for log in logs {
             let Some(id) = log.topic_id.filter(|id| is_wanted(*id)) else { continue };
             let tp = &log.topic_partition;
@@ -117,8 +120,8 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
     Some(topics)
 }
 
-/// The newest states that this broker remembers of these partitions. Where it is to refuse all of that from then on
-/// it answers only once it sees that the partition is held: a question that is late must not stop a leader that has gone on.
+/// Returns the latest known states of these partitions. A request to fence is honored only once this broker
+/// sees that the partition is held, so that a delayed request cannot stop a leader that has moved on.
 fn known_states(
     node: &Node,
     asked: &BTreeMap<PartitionKey, PartitionRequest>,
@@ -145,7 +148,7 @@ fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest)
     };
     if asked.refuse {
         let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
-        info!(broker = node.id, partition = %key, state, "told which state is the newest that is remembered");
+        info!(broker = node.id, partition = %key, state, "reported the latest known partition state to the operator");
     }
     Some(Recollection { state, refuses })
 }

@@ -1,4 +1,4 @@
-//! Starting and stopping: what both ways of running have in common.
+//! Startup and shutdown code shared by Kubernetes and standalone mode.
 
 use std::{
     io,
@@ -39,20 +39,20 @@ mod settings;
 
 use settings::Started;
 
-/// Leadership has so long to move away from a broker that is to stop.
+/// Maximum time to wait for leadership to move at shutdown.
 const HAND_OVER: Duration = Duration::from_secs(10);
-/// Clients are told the new leaders for so long: those that write or read ask more often.
+/// Time to keep redirecting clients to the new leaders. Active clients send requests more often than this.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// Connections that are being served when the broker stops are waited for so long.
+/// Maximum time to wait for in-flight requests at shutdown.
 const LAST_ANSWERS: Duration = Duration::from_secs(10);
 
-/// As many files as a process on macOS may have open (`OPEN_MAX`), where it is told that there is no limit.
+/// The open file limit on macOS (`OPEN_MAX`), which applies even if the hard limit is reported as unlimited.
 const MACOS_FILES: u64 = 10_240;
 
 /// Runs until SIGTERM or Ctrl-C.
 ///
 /// # Errors
-/// Why it could not start, in one line.
+/// A one-line reason why the broker could not start or continue.
 pub fn run(cli: Cli) -> Result<(), String> {
     if let Some(command) = &cli.command {
         return control::send_order(embedded::main_dir(&cli)?, command);
@@ -63,7 +63,7 @@ pub fn run(cli: Cli) -> Result<(), String> {
     }
     let (mut builder, budgets) = (tokio::runtime::Builder::new_multi_thread(), memory::budgets());
     if let Some((workers, blocking)) = budgets.threads() {
-        info!(bytes = budgets.limit(), "buffers, caches and max.connections are fitted to the memory limit");
+        info!(bytes = budgets.limit(), "buffers, caches and max.connections are sized for the memory limit");
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         builder.worker_threads(workers.min(processors)).max_blocking_threads(blocking);
     }
@@ -86,17 +86,17 @@ pub fn run(cli: Cli) -> Result<(), String> {
     }
 }
 
-/// Each log in use and each connection takes a file descriptor, and the usual limit is 1,024: as many as the
-/// system allows are taken.
+/// Raises the open file limit to the maximum. Each active log and connection needs a descriptor, and the
+/// usual limit is 1,024.
 fn allow_many_files() {
     let limit = getrlimit(Resource::Nofile);
     let raise_to = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     if let Err(error) = raise_to(limit.maximum).or_else(|_| raise_to(Some(MACOS_FILES))) {
-        warn!(%error, limit = ?limit.current, "the limit of open files stays");
+        warn!(%error, limit = limit.current, "cannot raise the open file limit");
     }
 }
 
-/// A broker that serves.
+/// A running broker.
 pub struct Running {
     broker: Arc<Broker>,
     stop: watch::Sender<bool>,
@@ -105,8 +105,8 @@ pub struct Running {
 }
 
 impl Running {
-    /// Opens this broker's logs as the picture of the cluster says, then serves clients, and by `internal` the other brokers and
-    /// the operator.
+    /// Opens the logs in the metadata image, then serves clients on `listeners`, and brokers and the operator
+    /// on `internal`.
     pub async fn start(
         broker: Arc<Broker>,
         started: Started,
@@ -139,21 +139,23 @@ impl Running {
         Running { broker, stop, server, manager }
     }
 
-    /// The broker.
+    /// Returns the broker.
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
 
-    /// Asks others, by `ask`, to take leadership, and serves until it has moved; for ten seconds at most. What is in sync
-    /// nowhere else cannot move. Then clients are told the new leaders for a moment yet: one that finds only the
-    /// connection closed asks another broker, whose answer lacks this one, and librdkafka forgets new leaders that it learns
-    /// of in the same answer.
+    /// Performs a controlled shutdown: calls `ask` to request new leaders, and serves for up to 10 seconds
+    /// until leadership has moved. Partitions without another in-sync replica cannot move.
+    ///
+    /// It then keeps redirecting clients briefly. A client that only sees a closed connection refreshes its
+    /// metadata from another broker, whose response omits this one, and librdkafka forgets the new leaders in
+    /// such a response.
     pub async fn hand_over(&self, ask: impl FnOnce()) {
         let can_move = || {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
-        // Before they are asked: it may have moved at once.
+        // Check before asking, because leadership may move immediately.
         let leads = can_move();
         ask();
         if !leads {
@@ -164,13 +166,13 @@ impl Running {
         if timeout(HAND_OVER, moved).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
-                "some leadership has not moved: those partitions are away for a moment"
+                "timed out handing over leadership; some partitions will be briefly unavailable"
             );
         }
         sleep(FAREWELL).await;
     }
 
-    /// Answers what is being answered, writes everything to disk and marks the stop as clean.
+    /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.
     pub async fn stop(self) {
         let begun = Instant::now();
         self.stop.send_replace(true);
@@ -178,22 +180,22 @@ impl Running {
         if timeout(LAST_ANSWERS, self.server).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
-                "some clients still waited for answers after {LAST_ANSWERS:?}"
+                "closing connections whose requests are still in flight after {LAST_ANSWERS:?}"
             );
             abort.abort();
         }
         self.broker.peers.replication.stop();
         if let Err(error) = self.manager.await {
-            warn!(broker = self.broker.node.id, %error, "the logs were not closed in order; the next start looks them over");
+            warn!(broker = self.broker.node.id, %error, "logs were not closed cleanly; the next start will recover them");
         }
         info!(broker = self.broker.node.id, took = ?begun.elapsed(), "stopped");
     }
 }
 
-/// Where people look for the page of a broker on their own machine.
+/// Default address of the web console in standalone mode.
 const USUAL_PAGE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 
-/// Listens for probes, browsers and whatever reads metrics, where an address is given. They wait until they are served.
+/// Binds the HTTP listener if an address is configured. Connections wait in the backlog until it is served.
 async fn listen_http(cli: &Cli) -> Result<Option<Listener>, String> {
     match cli.http_listen {
         Some(address) => Listener::bind(address, "--http-listen").await.map(Some),
@@ -201,7 +203,7 @@ async fn listen_http(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-/// Listens for clients of the schema registry, where an address is given.
+/// Binds the schema registry's listener if an address is configured.
 async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, String> {
     match cli.schemas_listen {
         Some(address) => Listener::bind(address, "--schemas-listen, or spec.schemaRegistry").await.map(Some),
@@ -209,14 +211,14 @@ async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-/// Tells a broker where its process serves the schema registry, which it tells `milena` and the page.
+/// Records the schema registry's port, which the broker advertises to the CLI and the console.
 fn announce_schemas(broker: &Broker, cli: &Cli) {
     if let Some(address) = cli.schemas_listen {
         broker.node.schemas.port.get_or_init(|| (address.port(), cli.schemas_listener.clone()));
     }
 }
 
-/// Listens for old tools that look for Kafka in ZooKeeper, where an address is given.
+/// Binds the ZooKeeper-compatible listener if an address is configured.
 async fn listen_zookeeper(cli: &Cli) -> Result<Option<Listener>, String> {
     match cli.zookeeper_listen {
         Some(address) => Listener::bind(address, "--zookeeper-listen, or spec.zookeeper").await.map(Some),
@@ -230,7 +232,7 @@ fn serve_http(listener: Option<Listener>, process: Arc<dyn BrokerProcess>) {
     }
 }
 
-/// What ends the process in order. It is waited for from the first moment on: a signal during the start counts.
+/// The shutdown signals. They are installed first, so that a signal during startup is not lost.
 struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -238,14 +240,14 @@ struct StopSignals {
 
 impl StopSignals {
     fn install() -> Result<StopSignals, String> {
-        let failed = |error: io::Error| format!("cannot wait for signals: {error}");
+        let failed = |error: io::Error| format!("cannot install signal handlers: {error}");
         Ok(StopSignals {
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
         })
     }
 
-    /// Ends at SIGTERM or Ctrl-C, and says which it was.
+    /// Waits for SIGTERM or Ctrl-C, and returns its name.
     async fn wait(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",

@@ -1,5 +1,5 @@
-//! The schema registry of a broker. Its state is the topic `_schemas`, which a broker reads when it is asked: no task
-//! follows it. The leader of the topic's partition writes, and the others pass writes on to it.
+//! The broker's schema registry. Its state is the topic `_schemas`, which each broker reads on demand,
+//! without a background task. The partition's leader writes, and the other brokers forward writes to it.
 
 mod demand;
 mod reader;
@@ -34,7 +34,7 @@ use reader::Reader;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Wait between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// A longer body takes so long to parse that other threads see to the network meanwhile.
+/// Body size in bytes above which parsing moves off the network threads.
 const LONG_BODY: usize = 16 * 1024;
 
 /// Held while a request parses or lists schemas, because the memory limit for that applies to the whole process.
@@ -45,13 +45,13 @@ async fn parsing_turn(request: &Request) -> Option<MutexGuard<'static, ()>> {
     if request.may_use_much_memory() { Some(PARSING.lock().await) } else { None }
 }
 
-/// The port on which this process serves the registry to clients of that Kafka listener.
+/// Returns the registry's port if it is available to clients of this Kafka listener.
 pub fn port(node: &Node, kafka_listener: &str) -> Option<u16> {
     let (port, only) = node.schemas.port.get()?;
     only.as_ref().is_none_or(|only| only == kafka_listener).then_some(*port)
 }
 
-/// What is counted of the registry.
+/// Metrics of the registry.
 #[derive(Default)]
 pub struct SchemaMetrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,
@@ -59,12 +59,12 @@ pub struct SchemaMetrics {
 }
 
 impl SchemaMetrics {
-    /// All at zero.
+    /// Registers the metrics.
     pub fn register(registry: &mut prometheus_client::registry::Registry) -> SchemaMetrics {
         let metrics = SchemaMetrics::default();
-        let help = "Requests to the schema registry, by the class of their status";
+        let help = "Requests to the schema registry, by HTTP status class";
         registry.register("schema_requests", help, metrics.requests.clone());
-        let help = "Versions in the schema registry, as far as this broker has read it";
+        let help = "Schema versions in the registry, as last read by this broker";
         registry.register("schema_versions", help, metrics.versions.clone());
         metrics
     }
@@ -75,7 +75,7 @@ pub struct Schemas {
     node: Arc<Node>,
     peers: Arc<Peers>,
     reader: Mutex<Reader>,
-    /// How many looks at the topic have begun.
+    /// Number of topic reads started.
     looks: AtomicU64,
     /// Held from a decision until its records are committed.
     writing: Mutex<()>,
@@ -83,31 +83,31 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// One that has read nothing.
+    /// Creates a registry that has not read the topic yet.
     pub fn new(peers: Arc<Peers>, metrics: SchemaMetrics) -> Schemas {
         let (reader, looks, writing) = Default::default();
         Schemas { node: peers.node.clone(), peers, reader, looks, writing, metrics }
     }
 
-    /// Answers the operator, or this process itself, which may do everything.
+    /// Handles a request from the operator or this process, without authorization.
     pub async fn answer(&self, question: SchemaRequest) -> SchemaResponse {
         let Reply { status, body } = self.answer_client(&question, None).await;
         SchemaResponse { status, body }
     }
 
-    /// Answers a client within its rights.
+    /// Handles a client request, subject to the requester's ACLs.
     pub async fn answer_client(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Reply {
         self.serve(question, requester).await.unwrap_or_else(Reply::from)
     }
 
-    /// Answers a broker that passes a write on. It has checked the rights, and tries again by itself.
+    /// Handles a write forwarded by another broker, which has authorized it and handles retries.
     pub async fn answer_broker(&self, question: SchemaRequest) -> SchemaResponse {
         let written = async { self.write_here(&parse(&question)?).await };
         let Reply { status, body } = written.await.unwrap_or_else(Reply::from);
         SchemaResponse { status, body }
     }
 
-    /// Counts an answer of the port.
+    /// Counts an HTTP response by status class.
     pub fn count_request(&self, status: u16) {
         let class = match status {
             ..400 => "2xx",
@@ -125,7 +125,8 @@ impl Schemas {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            // A deletion that may have been made is not made again: `latest` is another version by then.
+            // Do not retry a deletion that may have succeeded, because `latest` would then be another
+            // version.
             let may_repeat = error.code == Error::STORE
                 || (error.code == Error::TIMEOUT && request.method != Method::Delete);
             if is_last || !may_repeat {
@@ -152,7 +153,8 @@ impl Schemas {
         let snapshot = match self.catch_up().await {
             Ok(snapshot) => snapshot,
             Err(error) => {
-                // Without a leader, what this broker has read keeps serialisers going. It never says "not found".
+                // Without a leader, serve the last snapshot to keep serializers working. Never answer "not
+                // found" from it.
                 let may_be_old = request.reads_by_id() || (is_last && request.method != Method::Put);
                 let Some(old) = self.node.schemas.snapshot.load_full().filter(|_| may_be_old) else {
                     return Err(error);
@@ -185,7 +187,7 @@ fn parse(question: &SchemaRequest) -> Result<Request, Error> {
     Request::parse(&question.method, &question.target, question.body.as_bytes())
 }
 
-/// A failure after which nothing has changed, and the request may be tried again.
+/// Returns a retriable error for a request that changed nothing.
 fn unavailable(cause: impl std::fmt::Display) -> Error {
     Error::new(Error::STORE, format!("The topic {} is not available: {cause}", milena_registry::TOPIC))
 }

@@ -1,4 +1,4 @@
-//! Brokers for a test: in its own process, on a free port, with data that goes away.
+//! In-process brokers for tests, with a free port and a temporary data directory.
 
 use std::{
     env,
@@ -17,20 +17,21 @@ use tokio::sync::oneshot;
 
 use crate::{cli::Cli, run::embedded};
 
-/// Further brokers and listeners take the ports behind the free one, which another program may have: so many are tried.
+/// Maximum number of start attempts. Additional brokers and listeners use the following ports, which may be
+/// in use.
 const PORT_ATTEMPTS: usize = 20;
-/// Where further attempts listen. Linux gives outgoing connections the ports beside those that it chooses, and none of these.
+/// Ports for retries. They are outside Linux's ephemeral range, so outgoing connections never use them.
 const SPARE_PORTS: Range<u16> = 61_000..65_000;
 
-/// A port of this machine that the system chooses.
+/// A loopback address whose port the system chooses.
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
-/// Why brokers did not start.
+/// The reason why the brokers did not start.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(String);
 
-/// Brokers that serve until this is dropped, which waits for their end and deletes their data.
+/// Running test brokers. Dropping this stops them, waits for them and deletes their data.
 #[derive(Debug)]
 pub struct TemporaryBroker {
     address: SocketAddr,
@@ -40,19 +41,19 @@ pub struct TemporaryBroker {
     data: DataDir,
 }
 
-/// Starts a broker with threads of its own, and returns when it serves. Tests with and without `async` may call it.
+/// Starts a broker on its own threads, and returns once it serves. Works in both synchronous and async tests.
 ///
 /// # Errors
-/// There is no room for its folder or its threads.
+/// Its directory or threads cannot be created.
 pub fn start_temporary() -> Result<TemporaryBroker, StartError> {
     start_temporary_with(iter::empty::<OsString>())
 }
 
-/// The same with arguments of `milena-broker`, such as `["--brokers", "3", "--config", "num.partitions=6"]`. The environment
-/// says nothing, and the data directory is always a new one.
+/// Like [`start_temporary`], with `milena-broker` arguments such as `["--brokers", "3", "--config",
+/// "num.partitions=6"]`. Environment variables are ignored, and the data directory is always new.
 ///
 /// # Errors
-/// An argument is wrong, or the broker cannot start with it.
+/// An argument is invalid, or the broker cannot start with it.
 pub fn start_temporary_with(
     arguments: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<TemporaryBroker, StartError> {
@@ -86,7 +87,7 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, String> {
     let (stop, stopped) = oneshot::channel::<()>();
     let serve = move || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        // Tests run side by side, each with its own.
+        // Use few threads, because parallel tests each have their own runtime.
         let runtime = runtime.worker_threads(2).enable_all().thread_name("milena").build();
         let dropped = async {
             let _ = stopped.await;
@@ -102,22 +103,22 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, String> {
     let thread = thread::Builder::new().name("milena".to_owned()).spawn(serve);
     let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
     let threads = Threads(Some((stop, thread)));
-    let serving = told.recv().map_err(|_| "the broker has ended without a word".to_owned())??;
+    let serving = told.recv().map_err(|_| "the broker exited without reporting an error".to_owned())??;
     Ok(TemporaryBroker { address: serving.address, schemas: serving.schemas, _threads: threads, data })
 }
 
 impl TemporaryBroker {
-    /// What clients take as `bootstrap.servers`.
+    /// Returns the value for `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         self.address.to_string()
     }
 
-    /// What serialisers take as `schema.registry.url`.
+    /// Returns the value for `schema.registry.url`.
     pub fn schema_registry_url(&self) -> String {
         format!("http://{}", self.schemas.unwrap_or(ANY_PORT))
     }
 
-    /// The folder of its logs, and with `--tls` of `ca.crt`.
+    /// Returns the data directory. With `--tls`, it contains `ca.crt`.
     pub fn data_dir(&self) -> &Path {
         &self.data.0
     }
@@ -130,7 +131,7 @@ impl Drop for Threads {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.0.take() {
             drop(stop);
-            // A panic there has been printed.
+            // A panic in the thread has already been printed.
             let _ = thread.join();
         }
     }
@@ -143,7 +144,7 @@ impl DataDir {
     fn create() -> Result<DataDir, String> {
         let path = env::temp_dir().join(format!("milena-{:016x}", rand::random::<u64>()));
         let made = fs::DirBuilder::new().mode(0o700).create(&path);
-        made.map_err(|error| format!("cannot make {}: {error}", path.display()))?;
+        made.map_err(|error| format!("cannot create {}: {error}", path.display()))?;
         Ok(DataDir(path))
     }
 }

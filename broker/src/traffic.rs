@@ -1,5 +1,5 @@
-//! What this process took and gave in the last minutes, for the page to draw. One sample of two counters every few seconds costs
-//! nothing that shows, so the picture is there when somebody opens the page.
+//! Records recent throughput for the web console's chart. Sampling two counters every few seconds is cheap,
+//! so it runs even while the console is closed.
 
 use std::{
     collections::VecDeque,
@@ -13,19 +13,19 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::process::BrokerProcess;
 
-/// Between two samples.
+/// Sampling interval.
 const STEP: Duration = Duration::from_secs(5);
-/// Ten minutes.
+/// Number of samples kept, which covers 10 minutes.
 const SAMPLES: usize = 120;
-/// An application's account that has had no bytes for so long may make room for another.
+/// Idle time after which an application's traffic counters may be evicted.
 const ACCOUNT_IDLE_TIME: Duration = Duration::from_secs(300);
 
-/// Bytes taken and given in each step, the newest last.
+/// Bytes received and sent per interval, newest last.
 #[derive(Default)]
 pub struct Recorder(Mutex<VecDeque<(u64, u64)>>);
 
 impl Recorder {
-    /// Begins to count what the brokers of this process do, for as long as somebody holds the recorder.
+    /// Starts sampling the brokers of this process, until the recorder is dropped.
     pub fn start(process: Arc<dyn BrokerProcess>) -> Arc<Recorder> {
         let recorder = Arc::new(Recorder::default());
         tokio::spawn(close_idle_accounts(Arc::downgrade(&recorder), process.clone()));
@@ -33,7 +33,7 @@ impl Recorder {
         recorder
     }
 
-    /// What was counted, by second.
+    /// Returns the samples in bytes per second.
     pub fn traffic(&self) -> Traffic {
         let samples = self.0.lock();
         let seconds = STEP.as_secs();
@@ -59,7 +59,7 @@ async fn close_idle_accounts(recorder: Weak<Recorder>, process: Arc<dyn BrokerPr
 
 async fn record(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
     let mut ticks = interval(STEP);
-    // A process that was paused has no samples of the time between.
+    // Do not catch up on samples missed while the process was paused.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let count = || {
         let brokers = process.brokers();
@@ -76,7 +76,7 @@ async fn record(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
         ticks.tick().await;
         let Some(recorder) = recorder.upgrade() else { return };
         let now = count();
-        // A broker that was stopped takes its counters along.
+        // The totals drop when a broker is stopped.
         recorder.note((now.0.saturating_sub(before.0), now.1.saturating_sub(before.1)));
         before = now;
     }

@@ -1,5 +1,6 @@
-//! The optional listener for old tools that look for Kafka in ZooKeeper (`--zookeeper localhost:2181`). Nothing else depends
-//! on it. What is answered is decided in `milena-zookeeper`; here are sockets, the clock and the way to the cluster.
+//! The optional ZooKeeper-compatible listener for old tools (`--zookeeper localhost:2181`). Nothing else
+//! depends on it. `milena-zookeeper` implements the protocol; this module adds sockets, the clock and cluster
+//! access.
 
 mod connection;
 mod fulfil;
@@ -33,19 +34,20 @@ use tracing::{debug, warn};
 
 use picture::Picture;
 
-/// Connections and sessions at a time.
+/// Maximum number of connections and of sessions.
 const MAX_CLIENTS: usize = 10_000;
 /// Bytes of the memory limit per connection. Its small frames are not counted in `Room::buffers`.
 const BYTES_PER_CLIENT: usize = 512 << 10;
-/// What clients may keep: nodes, and bytes of them and of their watches.
+/// Limits on what clients may store: the number of znodes, and the bytes of znodes and watches.
 const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
-/// A client that lets so many frames lie is disconnected. It is told of each watch once, and comes back to set them anew.
+/// Maximum number of unsent frames before a client is disconnected. Each watch fires once, and the client
+/// sets its watches again when it reconnects.
 const UNSENT: usize = 10_000;
 
-/// The broker that does what clients want of the cluster: the first one of this process that serves.
+/// Returns the broker that executes cluster changes: the first running one in this process.
 pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 
-/// What all connections of the listener share.
+/// State shared by all connections of the listener.
 struct Room {
     server: Mutex<Server<Picture>>,
     outgoing: Mutex<HashMap<ConnectionId, mpsc::Sender<Bytes>>>,
@@ -57,7 +59,7 @@ struct Room {
     serving: Serving,
     started: Instant,
     connections: AtomicU64,
-    /// A session began, which may end before those that are waited for.
+    /// Notified when a session starts, because it may expire before the others.
     began: Notify,
 }
 
@@ -95,9 +97,11 @@ pub async fn serve(
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
-            // Nobody logs in here.
+            // ZooKeeper clients do not authenticate, so ACLs cannot be enforced on them.
             Ok(_) if room.asks_for_rights() => {
-                debug!("a ZooKeeper client is sent away: the cluster asks for rights (spec.authorization)");
+                debug!(
+                    "rejected a ZooKeeper client: the cluster has authorization enabled (spec.authorization)"
+                );
             }
             Ok(connection) => {
                 let room = room.clone();
@@ -121,7 +125,7 @@ impl Room {
         Now { unix_ms: clock::now_ms(), uptime: self.started.elapsed() }
     }
 
-    /// Whether there is anything that not everybody may do.
+    /// Returns whether authorization is enabled.
     fn asks_for_rights(&self) -> bool {
         self.control.image().borrow().users.authorization.is_some()
     }
@@ -136,12 +140,12 @@ impl Room {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Lets the server do something, which sees the newest picture of the cluster, and sends what comes of it.
+    /// Runs `act` on the server with the latest metadata image, and sends the resulting output.
     fn with<T>(&self, act: impl FnOnce(&mut Server<Picture>, Now) -> T) -> T {
         let mut server = self.server.lock();
         self.show_newest(&mut server);
         let done = act(&mut server, self.now());
-        // Still under the server's lock: what one client hears is in the order in which it happened.
+        // Queue under the server's lock, so that each client receives events in order.
         let mut outgoing = self.outgoing.lock();
         for output in server.take_output() {
             match output {
@@ -176,7 +180,7 @@ impl Room {
         server.show(Picture { image, advertised, control: self.control.clone() }, &topics);
     }
 
-    /// Tells clients of changes that nobody asked for.
+    /// Fires watches when the metadata changes.
     async fn follow_cluster(self: Arc<Self>) {
         let mut images = self.control.image();
         while images.changed().await.is_ok() {
@@ -187,7 +191,7 @@ impl Room {
         }
     }
 
-    /// Ends sessions of which nothing is heard.
+    /// Expires idle sessions.
     async fn end_sessions(self: Arc<Self>) {
         loop {
             let next = self.with(|server, now| {
@@ -196,7 +200,7 @@ impl Room {
             });
             match next {
                 None => self.began.notified().await,
-                // Whether it was the time or a new session, the next round looks again.
+                // After a timeout or a new session, the next iteration recomputes the deadline.
                 Some(wait) => drop(timeout(wait, self.began.notified()).await),
             }
         }

@@ -1,4 +1,4 @@
-"""A broker with many topics and groups, one that may be changed, and a browser."""
+"""Fixtures: a large read-only broker, writable brokers, and a browser."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, e
 from person import Person
 from site_of import Site, fill
 
-# Chromium reaches nobody but the broker, neither for a page nor for its makers.
+# Keep Chromium from contacting anything but the broker, including its own background services.
 QUIET = [
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost",
     "--disable-background-networking",
@@ -24,7 +24,7 @@ QUIET = [
     "--no-first-run",
 ]
 
-# As `kubectl apply` takes it.
+# A manifest in `kubectl apply` format.
 TOPIC = """\
 ---
 apiVersion: milena.dev/v1alpha1
@@ -35,7 +35,7 @@ spec: {{cluster: test, partitions: 1, replicas: 1}}
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    # The broker with 10,000 topics costs time for as long as it runs.
+    # The broker with 10,000 topics slows other tests while it runs, so its tests go last.
     items.sort(key=lambda item: "site" in item.fixturenames)
 
 
@@ -56,7 +56,7 @@ def broker_ends() -> threading.Event:
 
 @pytest.fixture
 def context(browser: Browser, broker_ends: threading.Event) -> Iterator[BrowserContext]:
-    """A browser window of its own. What goes wrong in it fails the test."""
+    """An isolated browser context. Console errors in it fail the test."""
     context = browser.new_context(
         viewport={"width": 1400, "height": 800},
         color_scheme="light",
@@ -69,7 +69,7 @@ def context(browser: Browser, broker_ends: threading.Event) -> Iterator[BrowserC
     context.on("request", lambda request: hosts.add(urlsplit(request.url).hostname))
 
     def is_wrong(message: ConsoleMessage) -> bool:
-        # Chromium notes each refusal, of which the page tells by itself.
+        # Chromium logs every 4xx response, which the console already reports to the user.
         is_expected = "status of 40" in message.text or (broker_ends.is_set() and "net::ERR_" in message.text)
         return message.type == "error" and not is_expected
 
@@ -78,7 +78,7 @@ def context(browser: Browser, broker_ends: threading.Event) -> Iterator[BrowserC
     yield context
     context.close()
     assert not wrong
-    # Files that somebody saves are made in the browser, without a host.
+    # Downloads are blob URLs, which have no host.
     assert hosts - {"", None} <= {"localhost"}
 
 
@@ -89,7 +89,7 @@ def page(context: BrowserContext) -> Page:
 
 @pytest.fixture(params=["1400-mouse", "1400-keyboard", "390-mouse", "390-keyboard"])
 def person(request: pytest.FixtureRequest, page: Page) -> Iterator[Person]:
-    """A test that takes a person runs at a desk and on a phone, by mouse and by keyboard alone."""
+    """A test that takes a person runs at desktop and phone widths, with the mouse and with the keyboard."""
     width, device = request.param.split("-")
     page.set_viewport_size({"width": int(width), "height": 800})
     person = Person(page, by_keyboard=device == "keyboard")
@@ -100,7 +100,7 @@ def person(request: pytest.FixtureRequest, page: Page) -> Iterator[Person]:
 
 @contextlib.contextmanager
 def running(arguments: list[str], **config: str) -> Iterator[Site]:
-    """A broker and its page. It ends even where it never answered."""
+    """Runs a broker with its console, and stops it even if it never became ready."""
     port = wait.free_ports(1)
     broker = Broker(config=config, arguments=[*arguments, "--http-listen", f"127.0.0.1:{port}"])
     try:
@@ -112,7 +112,7 @@ def running(arguments: list[str], **config: str) -> Iterator[Site]:
 
 @pytest.fixture(scope="session")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """10,000 topics and 1,000 groups, and records of every kind. It is only read."""
+    """10,000 topics and 1,000 groups, and records of every kind. Read-only."""
     objects = tmp_path_factory.mktemp("objects") / "topics.yaml"
     objects.write_text("".join(TOPIC.format(number) for number in range(9_998)))
     with running(["--apply", str(objects)], **{"milena.page.changes": "false"}) as site:
@@ -121,7 +121,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 @pytest.fixture
-def laptop(broker_ends: threading.Event) -> Iterator[Site]:
+def standalone(broker_ends: threading.Event) -> Iterator[Site]:
     """A broker for one test."""
     config = {
         "offsets.topic.num.partitions": "1",
@@ -138,6 +138,6 @@ def laptop(broker_ends: threading.Event) -> Iterator[Site]:
 
 @pytest.fixture(scope="module")
 def three() -> Iterator[Site]:
-    """Three brokers, as they start on a laptop."""
+    """Three brokers in standalone mode, with default configuration."""
     with running(["--brokers", "3"]) as site:
         yield site

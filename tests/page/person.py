@@ -1,4 +1,4 @@
-"""Somebody at the page, with a mouse or with a keyboard alone, and what a job costs them."""
+"""Simulates a mouse or keyboard user, and counts the steps that a task takes."""
 
 import time
 from dataclasses import dataclass
@@ -57,7 +57,7 @@ class Person:
         self.expect_within_window(self.page.get_by_text(text).locator("visible=true").first)
 
     def expect_within_window(self, target: Locator) -> None:
-        """Nobody has to scroll sideways for it."""
+        """Asserts that the target is visible without horizontal scrolling."""
         expect(target).to_be_visible()
         assert target.evaluate("(it) => it.getBoundingClientRect().right <= innerWidth"), target
 

@@ -1,4 +1,4 @@
-"""A broker with its page, and what is in it."""
+"""A broker with its web console, and test data."""
 
 import json
 import subprocess
@@ -14,7 +14,7 @@ from harness.broker import BINARY, Broker
 # 2020-03-01 14:30 UTC, in milliseconds.
 LONG_AGO = 1_583_073_000_000
 SCRIPT = "<script>document.title = 'run'</script><img src=x onerror=\"document.title = 'run'\">"
-# What people write: by key.
+# Unusual record values, by key.
 VALUES: dict[str, str | bytes | None] = {
     "markup": SCRIPT,
     "control": "a\x00b\x1b[31mred\x07\r\nsecond line",
@@ -35,7 +35,7 @@ class Site:
     def url(self, place: str = "") -> str:
         return f"http://localhost:{self.port}/{place}"
 
-    # What it has promised ends with it.
+    # Cached, because pending futures fail when the client is garbage collected.
     @cached_property
     def admin(self) -> AdminClient:
         return AdminClient({"bootstrap.servers": self.broker.bootstrap})
@@ -54,7 +54,7 @@ class Site:
         assert producer.flush() == 0
 
     def commit(self, group: str, topic: str, offset: int) -> None:
-        """Commits for a group without members; again while its coordinator is not ready."""
+        """Commits for a group without members; retries while its coordinator is not ready."""
         place = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset)])
 
         def attempt() -> bool:
@@ -62,13 +62,13 @@ class Site:
                 committed = self.admin.alter_consumer_group_offsets([place], request_timeout=5)[group].result(10)
             except (KafkaException, TimeoutError):
                 return False
-            # A broker that has yet to hear that it is the coordinator refuses each partition, not the request.
+            # A broker that does not yet know that it is the coordinator fails each partition, not the request.
             return not any(partition.error for partition in committed.topic_partitions)
 
         wait.until(attempt, f"the offset of {group}")
 
     def milena(self, *words: str, stdin: str = "") -> str:
-        """All that the command line says. The broker's program is `milena` when it is called so."""
+        """Returns the CLI's stdout and stderr. The broker binary acts as the CLI when named `milena`."""
         command = ["milena", "-b", self.broker.bootstrap, *words]
         said = subprocess.run(command, executable=BINARY, input=stdin, capture_output=True, text=True)
         return said.stdout + said.stderr
@@ -89,7 +89,7 @@ def fill(site: Site, groups: int) -> None:
     ]
     site.produce("orders", orders, partition=0, timestamp=LONG_AGO)
     site.produce("everything", VALUES.items(), headers=[("trace<b>", b"\xff\x00"), ("source", b"web")])
-    # The first one has the topic made that has all offsets.
+    # The first commit creates the offsets topic.
     site.commit("group-0000", "orders", 300)
     admin = site.admin
     commits = []

@@ -9,24 +9,24 @@ from person import Person
 from site_of import SCRIPT, Site
 
 
-def test_settings_have_units_and_changed_ones_come_first(person: Person, page: Page, laptop: Site) -> None:
-    laptop.milena("topics", "create", "orders", "--set", "retention.ms=1d", "--set", "segment.bytes=512MiB")
-    person.open(laptop.url("#/topics/orders/settings"))
+def test_settings_have_units_and_changed_ones_come_first(person: Person, page: Page, standalone: Site) -> None:
+    standalone.milena("topics", "create", "orders", "--set", "retention.ms=1d", "--set", "segment.bytes=512MiB")
+    person.open(standalone.url("#/topics/orders/settings"))
     rows = page.locator("main tbody tr")
     expect(rows.first).to_contain_text("retention.ms86400000 (1d)604800000 (7d)")
     expect(rows.nth(1)).to_contain_text("segment.bytes536870912 (512 MiB)1073741824 (1 GiB)")
-    person.use("button", "Change")
+    person.use("button", "Edit")
     person.type("Value", "36 hours")
-    person.use("button", "Change setting")
+    person.use("button", "Update config")
     person.sees("129600000 (1d 12h)")
     expect(rows.first.get_by_role("button")).to_be_focused()
 
 
-def test_connected_clients_are_listed(person: Person, page: Page, laptop: Site) -> None:
-    producer = Producer({"bootstrap.servers": laptop.broker.bootstrap, "client.id": SCRIPT})
+def test_connected_clients_are_listed(person: Person, page: Page, standalone: Site) -> None:
+    producer = Producer({"bootstrap.servers": standalone.broker.bootstrap, "client.id": SCRIPT})
     producer.produce("orders", "v")
     producer.flush()
-    person.open(laptop.url())
+    person.open(standalone.url())
     person.sees(" free of ")
     person.use("link", "Clients")
     person.sees(SCRIPT)
@@ -34,17 +34,17 @@ def test_connected_clients_are_listed(person: Person, page: Page, laptop: Site) 
     expect(row).to_contain_text(re.compile(r"127\.0\.0\.1:\d+ANONYMOUS20\d\d-"))
 
 
-def test_a_quota_is_set(person: Person, laptop: Site) -> None:
-    person.open(laptop.url("#/clients/quotas"))
+def test_a_quota_is_set(person: Person, standalone: Site) -> None:
+    person.open(standalone.url("#/clients/quotas"))
     person.use("button", "New quota")
-    person.type("Of", "user/alice")
+    person.type("Entity", "user/alice")
     person.type("Value", "10 MiB/s")
     person.use("button", "Set quota")
     person.sees("10 MiB/s")
-    assert laptop.milena("quotas").split()[3:] == ["user/alice", "producer_byte_rate", "10", "MiB/s"]
+    assert standalone.milena("quotas").split()[3:] == ["user/alice", "producer_byte_rate", "10", "MiB/s"]
 
 
-def test_a_page_that_only_reads_says_how_to_allow_changes(page: Page, site: Site) -> None:
+def test_read_only_console_says_how_to_allow_changes(page: Page, site: Site) -> None:
     for place, shown in {"topics": "Topics", "topics/orders": "Records", "groups/group-0001": "Partitions"}.items():
         page.goto(site.url(f"#/{place}"))
         expect(page.get_by_role("table", name=shown)).to_be_visible()

@@ -1,4 +1,4 @@
-"""Why a group stands still, on the page and in the shell."""
+"""Diagnosing stalled groups in the console and the CLI."""
 
 import json
 from collections.abc import Iterator
@@ -25,14 +25,14 @@ def transactional(site: Site, name: str) -> Producer:
 
 
 @pytest.fixture
-def stuck(laptop: Site) -> Site:
-    """`billing` has begun in two of three partitions, and stands at a bad record in each."""
-    laptop.create(["orders"], partitions=3)
+def stuck(standalone: Site) -> Site:
+    """`billing` has offsets in two of three partitions, and is stuck at a bad record in both."""
+    standalone.create(["orders"], partitions=3)
     for partition in range(3):
         records = [("a", "first"), ("bad", SCRIPT), ("c", "good")]
-        laptop.produce("orders", records, partition=partition, timestamp=LONG_AGO)
-    laptop.milena("groups", "reset", "billing", "--topic", "orders:0,1", "--to", "1", "--yes")
-    return laptop
+        standalone.produce("orders", records, partition=partition, timestamp=LONG_AGO)
+    standalone.milena("groups", "reset", "billing", "--topic", "orders:0,1", "--to", "1", "--yes")
+    return standalone
 
 
 @pytest.fixture
@@ -48,17 +48,17 @@ def member(stuck: Site) -> Iterator[None]:
 
 def test_one_record_is_found_from_the_overview_and_skipped(person: Person, page: Page, stuck: Site) -> None:
     person.open(stuck.url())
-    expect(page.get_by_role("heading", level=1)).to_have_text("1 group stands still")
-    person.sees("partition 0 of orders: nobody reads this partition")
-    person.sees("2 of 3 partitions begun")
+    expect(page.get_by_role("heading", level=1)).to_have_text("1 consumer group is stalled")
+    person.sees("partition 0 of orders: no consumer is assigned")
+    person.sees("1 of 3 partitions has no committed offset")
     person.use("link", "billing")
-    person.sees("2 of 3 partitions begun; the others have 3 records")
+    person.sees("1 of 3 partitions has no committed offset (3 unread records)")
     record = page.get_by_role("region", name="orders-0")
-    for text in ["Stands still at offset 1", SCRIPT, "Since", "2020-03-01 15:30:00 (Europe/Berlin)", " ago"]:
+    for text in ["Stalled at offset 1", SCRIPT, "Since", "2020-03-01 15:30:00 (Europe/Berlin)", " ago"]:
         expect(record).to_contain_text(text)
     person.use("button", "Skip this record")
-    person.sees("billing will go on at offset 2 of orders-0")
-    person.use("button", "Skip it")
+    person.sees("billing will resume at offset 2 of orders-0")
+    person.use("button", "Skip record")
     expect(record).to_contain_text("good")
     assert committed(stuck) == [2, 1, None]
 
@@ -67,65 +67,65 @@ def test_nothing_is_skipped_once_the_group_has_moved(page: Page, stuck: Site) ->
     page.goto(stuck.url("#/groups/billing"))
     page.get_by_role("button", name="Skip this record").first.click()
     stuck.commit("billing", "orders", 3)
-    page.get_by_role("button", name="Skip it").click()
+    page.get_by_role("button", name="Skip record").click()
     form = page.get_by_role("dialog")
-    expect(form).to_contain_text("no longer stands at this record")
+    expect(form).to_contain_text("committed offset has changed")
     page.keyboard.press("Escape")
-    page.get_by_role("link", name="Only those that lag").click()
+    page.get_by_role("link", name="Lagging partitions only").click()
     expect(page.locator("main tbody a")).to_have_text(["orders-1", "orders-2"])
     page.get_by_role("button", name="Reset offsets").click()
     form.get_by_label("Partition").fill("1")
-    form.get_by_label("Now").select_option("")
-    form.get_by_role("button", name="Go on").click()
-    expect(form).to_contain_text("Reset.")
+    form.get_by_label("Mode").select_option("")
+    form.get_by_role("button", name="Continue").click()
+    expect(form).to_contain_text("The offsets were reset.")
     assert committed(stuck) == [3, 0, None]
 
 
 @pytest.mark.usefixtures("member")
 def test_a_member_that_stays_at_the_same_record(page: Page, stuck: Site) -> None:
     assert "the same record for" in stuck.milena("groups", "describe", "billing", "--still-after", "0s")
-    assert stuck.milena("health", "--still-after", "1d").startswith("All is well"), "old records alone say nothing"
+    assert stuck.milena("health", "--still-after", "1d").startswith("Healthy"), "old records alone say nothing"
     page.goto(stuck.url("#/groups/billing"))
     page.get_by_role("cell", name="biller").first.click()
     page.locator("tr.opened").get_by_role("button", name="Skip this record").click()
     expect(page.get_by_role("dialog")).to_contain_text("The group has 1 member")
-    page.get_by_role("button", name="Skip it").click()
+    page.get_by_role("button", name="Skip record").click()
     expect(page.locator("output")).to_contain_text("stop them first")
     assert committed(stuck) == [1, 1, None]
 
 
-def test_an_open_transaction_is_named_and_its_marker_is_no_record(page: Page, laptop: Site) -> None:
-    laptop.create(["orders"])
-    laptop.commit("billing", "orders", 0)
-    producer = transactional(laptop, "checkout-7")
+def test_an_open_transaction_is_named_and_its_marker_is_no_record(page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
+    standalone.commit("billing", "orders", 0)
+    producer = transactional(standalone, "checkout-7")
     producer.begin_transaction()
     producer.produce("orders", "aborted", timestamp=LONG_AGO)
     producer.flush()
-    assert "an open transaction of checkout-7" in laptop.milena("groups", "describe", "billing")
-    assert "checkout-7" in laptop.milena("transactions")
-    page.goto(laptop.url("#/groups/billing"))
+    assert "an open transaction of checkout-7" in standalone.milena("groups", "describe", "billing")
+    assert "checkout-7" in standalone.milena("transactions")
+    page.goto(standalone.url("#/groups/billing"))
     expect(page.get_by_role("region")).to_contain_text("an open transaction of checkout-7")
     expect(page.get_by_role("button", name="Skip this record")).to_have_count(0)
     page.get_by_role("link", name="Open transactions").click()
     expect(page.get_by_role("row", name="checkout-7")).to_contain_text("orders:0")
     producer.abort_transaction()
     expect(page.locator("main")).to_contain_text("No transaction is open")
-    assert laptop.milena("health", "--still-after", "0s").startswith("All is well")
-    laptop.produce("orders", [("k", "bad"), ("k", "good")])
+    assert standalone.milena("health", "--still-after", "0s").startswith("Healthy")
+    standalone.produce("orders", [("k", "bad"), ("k", "good")])
     page.go_back()
     page.get_by_role("button", name="Skip this record").click()
-    page.get_by_role("button", name="Skip it").click()
+    page.get_by_role("button", name="Skip record").click()
     expect(page.get_by_role("region")).to_contain_text("good")
-    assert committed(laptop) == [3]
+    assert committed(standalone) == [3]
 
 
-def test_the_overview_has_the_busiest_topics(page: Page, laptop: Site) -> None:
-    laptop.create(["busy", "idle"])
-    page.goto(laptop.url())
+def test_the_overview_has_the_busiest_topics(page: Page, standalone: Site) -> None:
+    standalone.create(["busy", "idle"])
+    page.goto(standalone.url())
     names = page.get_by_role("table", name="Busiest topics").get_by_role("link")
 
     def shown_while_writing() -> list[str]:
-        laptop.produce("busy", [("k", "v")])
+        standalone.produce("busy", [("k", "v")])
         return names.all_inner_texts()
 
     assert wait.until(shown_while_writing, "the busy topic") == ["busy"]

@@ -1,4 +1,4 @@
-"""People log in with a token or a password, and see what their rights let them see."""
+"""Token and password authentication, and ACL enforcement."""
 
 import json
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ PASSWORD = "grüß: dich, 世界="
 
 
 class Guarded(Secured):
-    """A cluster that checks rights. An anonymous client may do everything, to prepare it."""
+    """A cluster with ACLs. The anonymous user is a super user, for test setup."""
 
     def objects(self, open_port: int) -> Iterator[dict]:
         for one in super().objects(open_port):
@@ -44,7 +44,7 @@ def test_a_token_shows_what_its_user_may_see(page: Page, guarded: Guarded) -> No
     expect(page.get_by_role("heading", level=1)).to_have_text("Log in")
     page.get_by_label("Token").fill("guessed")
     page.get_by_role("button", name="Log in").click()
-    expect(page.get_by_role("alert")).to_contain_text("cannot log in")
+    expect(page.get_by_role("alert")).to_contain_text("authentication failed")
     page.get_by_label("Token").fill(guarded.tokens.token("alice"))
     page.get_by_role("button", name="Log in").click()
     expect(page.locator("#session")).to_contain_text("alice")
@@ -69,7 +69,7 @@ def as_user(name: str, password: str = PASSWORD) -> list[str]:
 
 @pytest.fixture(scope="module")
 def passwords(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """A cluster that takes passwords alone: `admin` may do everything, `guest` nothing."""
+    """A cluster that accepts only passwords: `admin` may do everything, `guest` nothing."""
     port, scram = wait.free_ports(2), {"type": "scram-sha-512"}
     listeners = [{"name": "passwords", "port": port, "authentication": scram}]
     cluster = {"storage": {"size": "1Gi"}, "listeners": listeners, "authorization": {"superUsers": ["admin"]}}
@@ -94,7 +94,7 @@ def passwords(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 def log_in(person: Person, name: str, password: str = PASSWORD) -> None:
-    person.type("Name", name)
+    person.type("Username", name)
     person.type("Password", password)
     person.use("button", "Log in")
 
@@ -112,17 +112,18 @@ def test_a_user_that_may_see_no_topics_is_told_so(page: Page, passwords: Site) -
     person = Person(page, by_keyboard=False)
     person.open(passwords.url())
     log_in(person, "admin", "guessed")
-    expect(page.get_by_role("alert")).to_contain_text("cannot log in")
+    expect(page.get_by_role("alert")).to_contain_text("authentication failed")
     log_in(person, "guest")
-    expect(page.get_by_role("heading", level=1)).to_have_text("You may see no topics")
-    for view, text in {"Topics": "You may see no topics. ", "Groups": "that you may see", "Clients": "may not"}.items():
+    expect(page.get_by_role("heading", level=1)).to_have_text("Not authorized to see any topics")
+    empty = {"Topics": "to see any topics. ", "Groups": "that you are authorized to see", "Clients": "Not authorized"}
+    for view, text in empty.items():
         person.use("link", view)
         expect(page.locator(".empty")).to_contain_text(text)
     person.use("link", "Traffic")
     expect(page.get_by_role("heading", level=1)).to_have_text("Traffic")
-    expect(page.locator(".empty")).to_contain_text("may not")
+    expect(page.locator(".empty")).to_contain_text("Not authorized")
     for command in ["topics", "health"]:
-        assert passwords.milena(*as_user("guest"), command).startswith("You may see no topics")
+        assert passwords.milena(*as_user("guest"), command).startswith("No topics are visible")
     assert "CLUSTER_AUTHORIZATION_FAILED" in passwords.milena(*as_user("guest"), "clients")
     assert "CLUSTER_AUTHORIZATION_FAILED" in passwords.milena(*as_user("guest"), "traffic")
     passwords.milena(*as_user("admin"), "produce", "salaries", stdin="1\n")

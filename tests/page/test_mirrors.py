@@ -9,23 +9,23 @@ from playwright.sync_api import Page, expect
 from site_of import Site
 
 
-def test_a_mirror_shows_how_far_behind_each_topic_is(page: Page, laptop: Site, broker_ends: threading.Event) -> None:
-    laptop.create(["orders", "payments"])
-    laptop.produce("orders", [("key", "value")])
-    page.goto(laptop.url())
+def test_a_mirror_shows_how_far_behind_each_topic_is(page: Page, standalone: Site, broker_ends: threading.Event) -> None:
+    standalone.create(["orders", "payments"])
+    standalone.produce("orders", [("key", "value")])
+    page.goto(standalone.url())
     expect(page.locator("main")).to_contain_text(" free of ")
     expect(page.get_by_role("link", name="Mirrors")).to_have_count(0)
 
-    with Mirroring(laptop.broker) as here:
-        here.has(laptop.broker, "orders")
+    with Mirroring(standalone.broker) as here:
+        here.has(standalone.broker, "orders")
         page.set_viewport_size({"width": 390, "height": 800})
         page.goto(f"http://localhost:{here.http.partition(':')[2]}/")
         page.get_by_role("link", name="Mirrors").click()
-        expect(page.locator("main")).to_contain_text(f"Served by {laptop.broker.bootstrap}. 2 topics, 0 records")
+        expect(page.locator("main")).to_contain_text(f"Served by {standalone.broker.bootstrap}. 2 topics, 0 records")
         rows = page.get_by_role("table", name=f"Topics of {NAME}").locator("tbody tr")
         expect(rows).to_have_text([re.compile(r"orders\d+s0"), re.compile(r"payments\d+s0")])
 
-        laptop.broker.kill()
+        standalone.broker.kill()
         expect(page.locator("main")).to_contain_text("SourceUnreachable")
         expect(rows.filter(has_text="orders")).to_have_text(re.compile(r"orders[1-9]"))
         assert page.evaluate("document.documentElement.scrollWidth") == 390

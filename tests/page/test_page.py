@@ -1,4 +1,4 @@
-"""What people do on the page, with a mouse and without one."""
+"""Basic use of the console, with mouse and keyboard."""
 
 import json
 import re
@@ -24,12 +24,12 @@ def opened(page: Page, site: Site, key: str) -> Locator:
     return page.locator("tr.opened")
 
 
-def test_the_first_view_says_whether_all_is_well(page: Page, site: Site) -> None:
+def test_overview_shows_cluster_health(page: Page, site: Site) -> None:
     page.goto(site.url())
-    expect(page.get_by_role("heading", level=1)).to_have_text("996 groups stand still")
+    expect(page.get_by_role("heading", level=1)).to_have_text("996 consumer groups are stalled")
     expect(page.locator(".verdict")).to_contain_text("1 broker · 10,001 topics")
     expect(page.get_by_role("table", name="Brokers").locator("tbody tr")).to_have_count(1)
-    expect(page.get_by_role("img", name="Bytes a second")).to_be_visible()
+    expect(page.get_by_role("img", name="Bytes per second")).to_be_visible()
 
 
 def test_a_link_to_what_is_not_there_says_so(page: Page, site: Site) -> None:
@@ -40,7 +40,7 @@ def test_a_link_to_what_is_not_there_says_so(page: Page, site: Site) -> None:
     expect(page).to_have_title("gone – Milena")
 
 
-def test_of_many_topics_only_what_is_shown_is_asked(page: Page, site: Site) -> None:
+def test_topic_list_is_paginated_on_the_server(page: Page, site: Site) -> None:
     sizes = []
     page.on(
         "response", lambda answer: "/api/topics" in answer.url and sizes.append(int(answer.headers["content-length"]))
@@ -104,7 +104,7 @@ def test_large_and_binary_values_are_shown_in_part_and_saved_whole(page: Page, s
         assert value is not None
         saved = value if isinstance(value, bytes) else value.encode()
         assert download.value.path().read_bytes() == saved
-    expect(record).to_contain_text("878 KiB, the beginning is shown")
+    expect(record).to_contain_text("878 KiB, truncated")
 
 
 def test_records_are_found_by_text_place_and_time(page: Page, site: Site) -> None:
@@ -120,7 +120,7 @@ def test_records_are_found_by_text_place_and_time(page: Page, site: Site) -> Non
     expect(rows).to_have_count(11)
     page.get_by_label("Key contains").fill("order-.*")
     page.keyboard.press("Enter")
-    expect(page.locator("main")).to_contain_text("None of 300 records has that")
+    expect(page.locator("main")).to_contain_text("No match in 300 records")
     page.goto(site.url("#/topics/orders?from=offset&at=290&partition=0"))
     expect(rows).to_have_count(10)
     expect(rows.first).to_contain_text("order-290")
@@ -138,7 +138,7 @@ def test_a_keyboard_is_enough(page: Page, site: Site) -> None:
     expect(page.get_by_role("heading", level=1)).to_be_visible()
 
     def press_until(key: str, name: str) -> None:
-        """The way is as long as it is; but it ends."""
+        """Presses the key until the named element has focus, up to a limit."""
         for _ in range(60):
             if page.evaluate("document.activeElement.textContent") == name:
                 return
@@ -171,7 +171,7 @@ def test_narrow_windows_and_both_schemes(page: Page, site: Site, scheme: str) ->
         expect(page.locator("main h1")).to_be_visible()
         expect(page.locator("main table").first).to_be_visible()
         assert page.evaluate("document.documentElement.scrollWidth") == 360, place
-        # Text that is meant to be read stands out as WCAG asks for.
+        # Text contrast meets WCAG.
         assert contrast(page, "main h1") > 7 and contrast(page, ".dim") > 4.5, place
 
 
@@ -191,31 +191,31 @@ def contrast(page: Page, selector: str) -> float:
     return (high + 0.05) / (low + 0.05)
 
 
-def test_what_is_not_well_is_named(page: Page, three: Site) -> None:
+def test_overview_lists_unhealthy_partitions(page: Page, three: Site) -> None:
     three.create(["watched"], partitions=3)
     page.goto(three.url())
     heading = page.get_by_role("heading", level=1)
-    expect(heading).to_have_text("All is well")
+    expect(heading).to_have_text("Cluster is healthy")
     three.order("stop", "1")
-    expect(heading).to_contain_text("1 broker away")
+    expect(heading).to_contain_text("1 broker down")
     expect(heading).to_contain_text("under-replicated")
-    expect(page.get_by_role("table", name="not well")).to_contain_text("broker 1 does not run")
-    expect(row(page, "away")).to_contain_text("1")
+    expect(page.get_by_role("table", name="Unhealthy partitions")).to_contain_text("broker 1 is down")
+    expect(page.get_by_role("table", name="Brokers").locator("tbody tr", has_text="down")).to_contain_text("1")
     three.order("start", "1")
-    expect(heading).to_have_text("All is well")
+    expect(heading).to_have_text("Cluster is healthy")
 
 
-def test_changes_need_no_setting_on_a_laptop(page: Page, three: Site) -> None:
+def test_changes_are_allowed_by_default_in_standalone_mode(page: Page, three: Site) -> None:
     page.goto(three.url("#/topics"))
     page.get_by_role("button", name="New topic").click()
     form = page.get_by_role("dialog")
     form.get_by_label("Name").fill("made")
-    form.get_by_label("Settings").fill("retention.ms=soon")
-    form.get_by_role("button", name="Make topic").click()
+    form.get_by_label("Configuration").fill("retention.ms=soon")
+    form.get_by_role("button", name="Create topic").click()
     expect(form).to_contain_text("retention.ms")
-    form.get_by_label("Settings").fill("retention.ms=3600000")
+    form.get_by_label("Configuration").fill("retention.ms=3600000")
     form.get_by_label("Partitions").fill("2")
-    form.get_by_role("button", name="Make topic").click()
+    form.get_by_role("button", name="Create topic").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("made")
     page.get_by_role("button", name="Produce").click()
     form.get_by_label("Partition").select_option("1")
@@ -226,12 +226,12 @@ def test_changes_need_no_setting_on_a_laptop(page: Page, three: Site) -> None:
     expect(form).to_contain_text("Written to partition 1 at offset 0")
     form.get_by_role("button", name="Close").click()
     expect(row(page, SCRIPT)).to_be_visible()
-    page.get_by_role("link", name="Settings").click()
+    page.get_by_role("link", name="Configuration").click()
     retention = page.get_by_role("row", name=re.compile("^retention.ms"))
     expect(retention).to_contain_text("3600000")
     retention.get_by_role("button").click()
     form.get_by_label("Value").fill("7200000")
-    form.get_by_role("button", name="Change setting").click()
+    form.get_by_role("button", name="Update config").click()
     expect(retention).to_contain_text("7200000")
     page.get_by_role("link", name="Partitions").click()
     page.get_by_role("button", name="Add partitions").click()
@@ -239,7 +239,7 @@ def test_changes_need_no_setting_on_a_laptop(page: Page, three: Site) -> None:
     expect(page.locator("main tbody tr")).to_have_count(3)
 
 
-def test_offsets_of_a_group_are_reset_after_a_look(page: Page, three: Site) -> None:
+def test_offsets_of_a_group_are_reset_after_a_dry_run(page: Page, three: Site) -> None:
     three.create(["read"])
     three.produce("read", [("k", "v")] * 9)
     three.commit("reader", "read", 9)
@@ -248,17 +248,17 @@ def test_offsets_of_a_group_are_reset_after_a_look(page: Page, three: Site) -> N
     expect(committed).to_have_text("9")
     page.get_by_role("button", name="Reset offsets").click()
     form = page.get_by_role("dialog")
-    form.get_by_role("button", name="Go on").click()
-    expect(form).to_contain_text("This would change")
+    form.get_by_role("button", name="Continue").click()
+    expect(form).to_contain_text("Dry run; nothing was changed")
     expect(form.locator("tbody tr")).to_have_text("read-090")
     expect(committed).to_have_text("9")
-    form.get_by_label("Now").select_option("")
-    form.get_by_role("button", name="Go on").click()
+    form.get_by_label("Mode").select_option("")
+    form.get_by_role("button", name="Continue").click()
     expect(committed).to_have_text("0")
 
 
 def refused(site: Site, path: str, body: object = None, **headers: str) -> int:
-    """The status of a request that is not answered."""
+    """Returns the HTTP status of a request that must fail."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://127.0.0.1:{site.port}/{path}", data, headers)
@@ -267,17 +267,17 @@ def refused(site: Site, path: str, body: object = None, **headers: str) -> int:
     return error.value.code
 
 
-def test_other_pages_neither_read_nor_change(site: Site, three: Site) -> None:
+def test_other_origins_cannot_read_or_change(site: Site, three: Site) -> None:
     own = {"Content_Type": "application/json", "Origin": f"http://127.0.0.1:{three.port}"}
     topic = {"name": "foreign", "settings": {}}
     assert refused(three, "api/topics", topic, Content_Type="application/json") == 403
     assert refused(three, "api/topics", topic, Content_Type="application/json", Origin="http://localhost:1") == 403
     assert refused(three, "api/topics", topic, **{**own, "Content_Type": "text/plain"}) == 403
     assert refused(three, "api/overview", Host="elsewhere.example") == 421
-    # Probes are asked by any name.
+    # Probes accept any Host header.
     probe = urllib.request.Request(f"http://127.0.0.1:{three.port}/livez", headers={"Host": "elsewhere.example"})
     assert urllib.request.urlopen(probe, timeout=wait.PATIENCE).status == 200
-    # Where changes are not switched on, nobody makes one.
+    # A read-only console rejects even same-origin changes.
     own["Origin"] = f"http://127.0.0.1:{site.port}"
     assert refused(site, "api/topics", topic, **own) == 403
     assert "foreign" not in three.admin.list_topics(timeout=wait.PATIENCE).topics

@@ -9,18 +9,18 @@ from person import Person
 from site_of import LONG_AGO, Site
 
 
-def test_follow_holds_still_while_somebody_aims(person: Person, page: Page, laptop: Site) -> None:
-    laptop.create(["orders"])
-    laptop.produce("orders", [("k", "aimed at")])
-    person.open(laptop.url("#/topics/orders"))
+def test_follow_pauses_on_hover_or_focus(person: Person, page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
+    standalone.produce("orders", [("k", "aimed at")])
+    person.open(standalone.url("#/topics/orders"))
     person.use("link", "Follow")
     person.sees("following")
     first = page.get_by_role("table", name="Records").locator("tbody tr").first
     target = first.get_by_role("link") if person.by_keyboard else first.get_by_role("cell").last
     person.tab_to(target) if person.by_keyboard else target.hover()
     place = first.bounding_box()
-    person.sees("holding still")
-    laptop.produce("orders", [("k", "newer")])
+    person.sees("paused while you view")
+    standalone.produce("orders", [("k", "newer")])
     # A whole refresh after the new record.
     page.evaluate("dispatchEvent(new Event('milena-changed'))")
     expect(page.locator("body.busy")).to_have_count(0)
@@ -34,12 +34,12 @@ def test_follow_holds_still_while_somebody_aims(person: Person, page: Page, lapt
     expect(first).to_contain_text("newer")
 
 
-def test_a_record_is_copied_and_sent_again(person: Person, page: Page, laptop: Site) -> None:
-    laptop.create(["orders"], partitions=3)
+def test_a_record_is_copied_and_sent_again(person: Person, page: Page, standalone: Site) -> None:
+    standalone.create(["orders"], partitions=3)
     trace = "at frame " * 300 + "the end"
     headers = [("trace", trace), ("raw", b"\xff")]
-    laptop.produce("orders", [("k", '{"city":"Köln"}')], partition=1, headers=headers, timestamp=LONG_AGO)
-    person.open(laptop.url("#/topics/orders"))
+    standalone.produce("orders", [("k", '{"city":"Köln"}')], partition=1, headers=headers, timestamp=LONG_AGO)
+    person.open(standalone.url("#/topics/orders"))
     person.sees("Times in Europe/Berlin")
     person.sees("2020-03-01 15:30:00.000")
     person.use("link", "0")
@@ -47,24 +47,24 @@ def test_a_record_is_copied_and_sent_again(person: Person, page: Page, laptop: S
     person.use("button", "Copy value")
     person.sees("Copied")
     assert page.evaluate("navigator.clipboard.readText()") == '{"city":"Köln"}'
-    person.use("button", "Send again")
+    person.use("button", "Resend")
     person.use("button", "Send")
     person.sees("Written to partition 1 at offset 1")
     page.keyboard.press("Escape")
-    expect(page.get_by_role("button", name="Send again")).to_be_focused()
-    old, new = laptop.records("orders")
+    expect(page.get_by_role("button", name="Resend")).to_be_focused()
+    old, new = standalone.records("orders")
     assert new == {**old, "offset": 1, "timestamp": new["timestamp"]}
 
 
-def test_what_the_list_shows_is_exported_in_full(person: Person, page: Page, laptop: Site) -> None:
-    laptop.create(["orders"])
+def test_what_the_list_shows_is_exported_in_full(person: Person, page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
     long = 'a,"b"\n' * 1000
-    laptop.produce("orders", [("hit", "=1+1"), ("other", "x"), ("hit", long), ("@hit", b"\xff")])
-    person.open(laptop.url("#/topics/orders?key=hit&from=oldest"))
+    standalone.produce("orders", [("hit", "=1+1"), ("other", "x"), ("hit", long), ("@hit", b"\xff")])
+    person.open(standalone.url("#/topics/orders?key=hit&from=oldest"))
     with page.expect_download() as download:
         person.use("button", "Export JSON")
     exported = [json.loads(line) for line in download.value.path().read_text().splitlines()]
-    assert exported == [record for record in laptop.records("orders") if record["key"] != "other"]
+    assert exported == [record for record in standalone.records("orders") if record["key"] != "other"]
     with page.expect_download() as download:
         person.use("button", "Export CSV")
     with download.value.path().open(encoding="utf-8-sig", newline="") as sheet:
@@ -72,24 +72,24 @@ def test_what_the_list_shows_is_exported_in_full(person: Person, page: Page, lap
     assert cells == [("hit", "'=1+1"), ("hit", long), ("'@hit", "base64:/w==")]
 
 
-def test_a_partition_is_in_the_order_of_its_offsets(page: Page, laptop: Site) -> None:
-    laptop.create(["orders"])
+def test_a_partition_is_in_the_order_of_its_offsets(page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
     for late in [5, 1, 9, 3]:
-        laptop.produce("orders", [("k", "v")], timestamp=LONG_AGO + late)
-    page.goto(laptop.url("#/topics/orders"))
+        standalone.produce("orders", [("k", "v")], timestamp=LONG_AGO + late)
+    page.goto(standalone.url("#/topics/orders"))
     expect(page.locator("main tbody a")).to_have_text(["3", "2", "1", "0"])
     page.get_by_label("Show").select_option("time")
     expect(page.locator("main tbody a")).to_have_text(["0", "1", "2", "3"])
 
 
-def test_a_search_says_how_far_it_looked_and_goes_on(person: Person, page: Page, laptop: Site) -> None:
-    laptop.create(["orders"])
-    laptop.produce("orders", [("k", "needle")], timestamp=LONG_AGO - 60_000)
-    laptop.produce("orders", [("k", "hay")] * 60_000, timestamp=LONG_AGO)
-    person.open(laptop.url("#/topics/orders"))
+def test_a_search_says_how_far_it_got_and_can_continue(person: Person, page: Page, standalone: Site) -> None:
+    standalone.create(["orders"])
+    standalone.produce("orders", [("k", "needle")], timestamp=LONG_AGO - 60_000)
+    standalone.produce("orders", [("k", "hay")] * 60_000, timestamp=LONG_AGO)
+    person.open(standalone.url("#/topics/orders"))
     person.type("Value contains", "needle")
     person.use("button", "Show")
-    person.sees("records has that, back to 2020-03-01 15:30:00 (Europe/Berlin).")
-    person.use("link", "Search on")
+    person.sees("records, back to 2020-03-01 15:30:00 (Europe/Berlin).")
+    person.use("link", "Continue search")
     expect(page.locator("main tbody")).to_contain_text("needle")
-    person.sees("back to the oldest, of 2020-03-01 15:29:00")
+    person.sees("back to the oldest record at 2020-03-01 15:29:00")

@@ -27,14 +27,14 @@ def registry_port(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def shop(laptop: Site) -> Site:
+def shop(standalone: Site) -> Site:
     """Two versions, a record of each, and a group."""
-    laptop.create(["orders"])
+    standalone.create(["orders"])
     for fields, value in [([TOTAL], '{"total": 9007199254740993}'), ([TOTAL, NOTE], '{"total": 2, "note": "Köln"}')]:
-        assert "registered" in laptop.milena("schemas", "register", "orders-value", stdin=order(*fields))
-        assert laptop.milena("produce", "orders", stdin=value) == ""
-    laptop.commit("billing", "orders", 0)
-    return laptop
+        assert "registered" in standalone.milena("schemas", "register", "orders-value", stdin=order(*fields))
+        assert standalone.milena("produce", "orders", stdin=value) == ""
+    standalone.commit("billing", "orders", 0)
+    return standalone
 
 
 def test_a_record_leads_to_its_schema_and_to_what_uses_that(page: Page, shop: Site) -> None:
@@ -68,7 +68,7 @@ def test_records_are_written_and_exported_by_schema(page: Page, shop: Site) -> N
 
     page.get_by_role("button", name="Produce").click()
     dialog = page.get_by_role("dialog")
-    for value, says in [('{"total": "many"}', "does not fit version 2"), ('{"total": 1}', "at offset 2")]:
+    for value, says in [('{"total": "many"}', "does not match version 2"), ('{"total": 1}', "at offset 2")]:
         dialog.get_by_label("Value").fill(value)
         dialog.get_by_role("button", name="Produce").click()
         expect(dialog).to_contain_text(says)
@@ -78,10 +78,10 @@ def test_records_are_written_and_exported_by_schema(page: Page, shop: Site) -> N
 
     shop.produce("orders", [("k", b"\0\0\0\0\x63?")])
     page.goto(shop.url("#/topics/orders?open=0:3"))
-    expect(page.locator("tr.opened")).to_contain_text("Shown as it is: there is no schema with id 99")
+    expect(page.locator("tr.opened")).to_contain_text("Not decoded: there is no schema with id 99")
 
 
-def test_the_login_of_the_brokers_is_that_of_the_registry(page: Page, tmp_path: Path) -> None:
+def test_registry_accepts_broker_credentials(page: Page, tmp_path: Path) -> None:
     cluster = Guarded(tmp_path)
     try:
         site = Site(cluster.broker, int(cluster.figures.split(":")[2].split("/")[0]))
@@ -108,7 +108,7 @@ def test_the_login_of_the_brokers_is_that_of_the_registry(page: Page, tmp_path: 
         log_in(Person(page, by_keyboard=False), "alice", PASSWORD)
         expect(page.get_by_role("table", name="Subjects").get_by_role("link")).to_have_text(["alices-orders-value"])
         page.goto(site.url("#/schemas/salaries-value"))
-        expect(page.get_by_role("alert")).to_contain_text("the schema registry refuses it")
+        expect(page.get_by_role("alert")).to_contain_text("the schema registry rejected the request")
         page.goto(site.url("#/topics/alices-orders"))
         expect(page.get_by_role("table", name="Records")).to_contain_text('{"total":7}')
     finally:

@@ -1,4 +1,4 @@
-"""What a share group has in flight and has given up, on the page and in the shell."""
+"""In-flight records and dead letters of a share group, in the console and the CLI."""
 
 import json
 
@@ -10,12 +10,12 @@ from playwright.sync_api import Page, expect
 from site_of import Site
 
 
-def test_records_in_flight_and_dead_letters_are_shown_and_the_group_is_reset(page: Page, laptop: Site) -> None:
-    queue = Queue(laptop.broker.bootstrap, "jobs")
+def test_records_in_flight_and_dead_letters_are_shown_and_the_group_is_reset(page: Page, standalone: Site) -> None:
+    queue = Queue(standalone.broker.bootstrap, "jobs")
     queue.create("dlq.jobs", errors_deadletterqueue_group_enable="true")
     queue.configure(errors_deadletterqueue_topic_name="dlq.jobs")
     queue.produce(3)
-    laptop.milena("groups", "reset", "jobs", "--share", "--topic", "jobs", "--to", "beginning", "--yes")
+    standalone.milena("groups", "reset", "jobs", "--share", "--topic", "jobs", "--to", "beginning", "--yes")
     group, member = ShareGroup(queue), Member(queue)
     group.join(member.id, ["jobs"], 1)
     member.fetch()
@@ -23,28 +23,28 @@ def test_records_in_flight_and_dead_letters_are_shown_and_the_group_is_reset(pag
     assert member.fetch() == [(1, 1, 2)]
 
     def described() -> dict:
-        [told] = json.loads(laptop.milena("groups", "describe", "jobs", "-o", "json"))
+        [told] = json.loads(standalone.milena("groups", "describe", "jobs", "-o", "json"))
         return told["deadLetters"]["newest"] and told["progress"][0]["lag"] == 1 and told
 
     told = wait.until(described, "a dead letter")
     [letter] = told["deadLetters"]["newest"]
     assert (told["kind"], told["progress"][0]["committed"], letter["offset"]) == ("share", 1, 2)
-    shown = [" ".join(line.split()) for line in laptop.milena("groups", "describe", "jobs").splitlines()]
+    shown = [" ".join(line.split()) for line in standalone.milena("groups", "describe", "jobs").splitlines()]
     assert any(line.startswith("jobs 0 1 1 acquired 2") for line in shown), shown
     assert any(line.startswith("jobs 0 2 1 ") and line.endswith(letter["reason"]) for line in shown), shown
-    assert ["jobs", "1"] in [line.split()[:3:2] for line in laptop.milena("groups").splitlines()]
+    assert ["jobs", "1"] in [line.split()[:3:2] for line in standalone.milena("groups").splitlines()]
 
-    page.goto(laptop.url("#/groups/jobs"))
-    expect(page.get_by_role("table", name="Records in flight")).to_contain_text("jobs-0: 1being processed2")
+    page.goto(standalone.url("#/groups/jobs"))
+    expect(page.get_by_role("table", name="Records in flight")).to_contain_text("jobs-0: 1acquired2")
     expect(page.get_by_role("table", name="Dead letters")).to_contain_text(letter["reason"])
 
     member.hang_up()
     group.beat(member.id, -1)
-    laptop.milena("groups", "reset", "jobs", "--to", "end", "--yes")
+    standalone.milena("groups", "reset", "jobs", "--to", "end", "--yes")
     assert group.standing() == {("jobs", 0): (3, 0)}
     page.get_by_role("button", name="Reset offsets").click()
-    page.get_by_label("Now").select_option("reset")
-    page.get_by_role("button", name="Go on").click()
+    page.get_by_label("Mode").select_option("Execute")
+    page.get_by_role("button", name="Continue").click()
     wait.until(lambda: group.standing() == {("jobs", 0): (0, 3)}, "the reset")
-    laptop.milena("groups", "delete", "jobs", "--yes")
+    standalone.milena("groups", "delete", "jobs", "--yes")
     assert group.describe()["ErrorCode"] == 69

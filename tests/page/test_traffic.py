@@ -1,4 +1,4 @@
-"""Who costs what."""
+"""Traffic by application and topic."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from person import Person
 from site_of import SCRIPT
 
 
-def test_the_application_is_found_that_crosses_zones(
+def test_cross_zone_traffic_is_attributed_to_its_application(
     person: Person, page: Page, tmp_path: Path, broker_ends: threading.Event
 ) -> None:
     spec = {"brokers": 2, "storage": {"size": "1Gi"}, "zones": {"ranges": {"a": ["127.0.0.0/8", "::1/128"]}}}

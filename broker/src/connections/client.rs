@@ -1,6 +1,7 @@
-//! One client: a request is read and answered before the next one is read, so that answers leave in the order
-//! of their requests. What the client sends meanwhile waits in the socket. Produce requests that wait for their
-//! acknowledgement do so side by side.
+//! Serves one client connection.
+//!
+//! Each request is answered before the next is read, so responses keep request order, and later requests wait
+//! in the socket. The exception is Produce requests, which wait for their acknowledgments concurrently.
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
@@ -23,41 +24,41 @@ use tokio::{
 use super::{invalid, login, pipeline::Pipeline};
 use crate::{api, broker::Broker, reports};
 
-/// How often it is asked whether a client whose request takes long is still there.
+/// Interval between checks for a disconnected client during a slow request.
 const STILL_THERE: Duration = Duration::from_secs(1);
 
-/// A client, and what it waits for.
+/// State of a client connection.
 struct Client {
     connection: Connection,
     broker: Arc<Broker>,
     requester: Arc<Requester>,
-    /// Produce requests that wait for their acknowledgement.
+    /// Produce requests waiting for acknowledgment.
     pipeline: Pipeline,
     share: FairShare,
-    /// Nothing is read from it before then: it has used more than its quotas allow.
+    /// Time until which the connection is not read, because the client exceeded a quota.
     muted_until: Option<Instant>,
-    /// Its way to the source of a KafkaMirror, once it has written to a mirrored topic.
+    /// Proxy to a KafkaMirror's source cluster, created by the first write to a mirrored topic.
     relay: Option<Box<ProduceProxy>>,
 }
 
-/// What a connection waits for.
+/// An event of the connection loop.
 enum Event {
-    /// The oldest request that waited has its answer.
+    /// The response to the oldest pending Produce request is ready.
     Answer,
-    /// A request, or why there is none.
+    /// A request arrived, or the read failed or timed out.
     Frame(Result<io::Result<Option<Frame>>, Elapsed>),
-    /// The broker stops.
+    /// The broker is stopping.
     Stop,
-    /// A request takes long.
+    /// A pending request is slow; check that the client is still connected.
     Long,
-    /// The client has waited for what it used.
+    /// The quota throttle has ended.
     Unmuted,
 }
 
-/// Serves one connection to its end.
+/// Serves a connection until it closes.
 ///
 /// # Errors
-/// What ended it, where that was not the client's orderly close or this broker's stop.
+/// Any reason for closing other than a clean close by the client or a broker shutdown.
 pub async fn serve(
     connection: Connection,
     broker: Arc<Broker>,
@@ -71,7 +72,7 @@ pub async fn serve(
         connection.limit_receive_buffer(bytes);
     }
     let mut reader = FrameReader::default();
-    // In memory of its own, which is free again once the client has logged in.
+    // Boxed, so that the future's memory is freed after authentication.
     let entering = Box::pin(login::enter(connection, &mut reader, &broker));
     let entered = tokio::select! {
         entered = entering => entered?,
@@ -83,7 +84,7 @@ pub async fn serve(
     let requester = Requester::new(connection.peer().clone());
     let mut client =
         Client { connection, broker, requester, pipeline, share, muted_until: None, relay: None };
-    // Nothing more is read: what waits is answered yet.
+    // Once set, no more requests are read, but pending ones are still answered.
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
         let config = client.broker.node.config();
@@ -104,7 +105,7 @@ pub async fn serve(
             Event::Answer => client.answer_oldest().await?,
             Event::Frame(Ok(frame)) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
-                    // Brokers are few, however many clients there are.
+                    // Brokers are few, so size the buffers regardless of the number of clients.
                     client.connection.prepare(&config, 1)?;
                     return peers::serve_first_release(
                         client.connection,
@@ -145,7 +146,7 @@ pub async fn serve(
 }
 
 impl Client {
-    /// Answers a request, or has it wait while the next one is read.
+    /// Answers a request, or queues a Produce request so that the next one can be read.
     async fn serve_request(&mut self, frame: Frame) -> io::Result<()> {
         let mut timer = RequestTimer::start(&frame.bytes);
         if api::is_produce(&frame.bytes) {
@@ -160,7 +161,7 @@ impl Client {
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
             self.pipeline.push(request, timer, frame.memory);
-            // Before the next one is read, and before others go on.
+            // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
                 self.answer_oldest().await?;
             }
@@ -174,7 +175,8 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Lets a KafkaMirror have its say on a request. Those before it are answered meanwhile.
+    /// Handles a request that was diverted to a KafkaMirror or a schema check. Earlier requests are answered
+    /// meanwhile.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {
@@ -202,7 +204,7 @@ impl Client {
         Ok(())
     }
 
-    /// Answers all Produce requests that wait.
+    /// Answers all pending Produce requests.
     async fn answer_waiting(&mut self) -> io::Result<()> {
         while !self.pipeline.is_empty() {
             tokio::select! {
@@ -218,7 +220,7 @@ impl Client {
     async fn answer_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
         let _memory = frame.memory;
         if api::may_be_large(&frame.bytes) {
-            // While answers that wait take all the memory there is for them, no other large one is made.
+            // Do not build another large response while queued responses exhaust their memory budget.
             self.broker.node.limits.responses.room().await;
         }
         let metrics = &self.broker.node.metrics.requests;

@@ -1,5 +1,7 @@
-//! The port for brokers and the operator. Followers begin their exchanges there, brokers ask each other what Kafka's do, and the
-//! operator has its questions answered. A process that cannot prove to be one of them gets nothing.
+//! The internal listener for brokers and the operator.
+//!
+//! It carries replication, inter-broker Kafka requests and the operator's queries. Nothing is served to a
+//! peer until it has authenticated as one of them.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -23,10 +25,10 @@ use tracing::{Instrument as _, debug, info_span, warn};
 use super::{invalid, stopped};
 use crate::{api, broker::Broker, reports};
 
-/// Connections that have not proven anything yet: in all, and from one address. Those from addresses of other brokers do not
-/// count.
+/// Limits on unauthenticated connections, in total and per IP. Connections from other brokers' addresses are
+/// exempt.
 const UNPROVEN_CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits { all: 256, per_ip: 64 };
-/// Out of file descriptors, most likely: then it is tried again after so long.
+/// Delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves other brokers and the operator until `stop` turns true; returns once every connection has ended.
@@ -45,7 +47,7 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
                     connections.spawn(serve.instrument(span));
                 }
                 Err(error) => {
-                    warn!(%error, "cannot accept a connection of a broker; trying again in {ACCEPT_RETRY_DELAY:?}");
+                    warn!(%error, "cannot accept a connection on the internal listener; retrying in {ACCEPT_RETRY_DELAY:?}");
                     sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
@@ -56,12 +58,13 @@ pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: 
     while connections.join_next().await.is_some() {}
 }
 
-/// The place of a connection among those that have proven nothing; `None`: there is no place for it.
+/// Reserves a slot for an unauthenticated connection. Returns `None` to reject it, and `Some(None)` if it is
+/// exempt.
 fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) -> Option<Option<Slot>> {
     let from = connection.peer().remote.ip();
     let is_brokers = |address: &Arc<str>| address.parse() == Ok(from);
     let image = broker.node.control.image().borrow().clone();
-    // A sidecar may bring anybody from this pod's own address.
+    // This pod's own address is not exempt, because a sidecar may proxy any peer from it.
     let mut others = image.brokers.iter().filter(|(id, _)| **id != broker.node.id);
     if others.any(|(_, other)| other.pod_ip.as_ref().is_some_and(is_brokers)) {
         return Some(None);
@@ -74,7 +77,7 @@ fn admit(unproven: &Arc<Connections>, connection: &Connection, broker: &Broker) 
         Ok(slot) => Some(Some(slot)),
         Err(_) => {
             if unproven.news.is_due() {
-                warn!(%from, "refused at the port for brokers: too many connections there have not proven who they are");
+                warn!(%from, "rejected a connection on the internal listener: too many unauthenticated connections");
             }
             None
         }
@@ -89,7 +92,7 @@ async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let from = connection.peer().remote;
-    // Brokers are few, however many clients there are.
+    // Brokers are few, so size the buffers regardless of the number of clients.
     let proven = match connection.prepare(&broker.node.config(), 1) {
         Ok(()) => receive(connection, &broker.peers).await,
         Err(error) => Err(error),
@@ -98,18 +101,18 @@ async fn serve(
     let Proven { connection, member, key } = match proven {
         Ok(proven) => proven,
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied && unproven.news.is_due() => {
-            return warn!(me = broker.node.id, %from, %error, "refused at the port for brokers");
+            return warn!(me = broker.node.id, %from, %error, "authentication failed on the internal listener");
         }
         Err(error) => {
-            return debug!(me = broker.node.id, %from, %error, "a connection to the port for brokers ended");
+            return debug!(me = broker.node.id, %from, %error, "internal connection closed before authentication");
         }
     };
     let ended = tokio::select! {
         ended = serve_member(connection, member, broker.clone(), stop) => ended,
-        () = until_replaced(&broker.peers, member, key) => Err(io::Error::other("another process has taken its place")),
+        () = until_replaced(&broker.peers, member, key) => Err(io::Error::other("the peer was replaced by a newer process")),
     };
     if let Err(error) = ended {
-        debug!(me = broker.node.id, %member, %error, "a connection of the cluster ended");
+        debug!(me = broker.node.id, %member, %error, "internal connection closed");
     }
 }
 
@@ -154,7 +157,7 @@ async fn serve_member(
 
 async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
     let requester = Requester::new(connection.peer().clone());
-    // Dead letters of share groups.
+    // Brokers produce the dead letters of share groups.
     if api::is_produce(&frame) {
         let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
         let (mut appended, mut answer) = (appended.map_err(invalid)?, Vec::new());
@@ -181,7 +184,7 @@ async fn answer_for_registry(
 }
 
 async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
-    let question = Request::decode(frame).ok_or_else(|| invalid("the operator asks what is no question"))?;
+    let question = Request::decode(frame).ok_or_else(|| invalid("unknown request from the operator"))?;
     let answer = reports::answer(broker, &question.map_err(invalid)?);
     connection.write_all(&mut [io::IoSlice::new(&answer)]).await
 }

@@ -1,4 +1,4 @@
-//! What a connection may send before its client has logged in: few bytes, for a short time, and nothing else.
+//! Runs the authentication phase of a connection, with limits on its size, duration and request types.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
     login::{Login, silent, token_endpoint},
 };
 
-/// Lets the client of a new connection log in, where its listener wants that. Gives none back where it has got what it wanted
-/// already, or has left.
+/// Authenticates a new connection if its listener requires that. Returns `None` if the client disconnected or
+/// only used the token endpoint.
 ///
 /// # Errors
-/// Its login has failed, or has come to no end.
+/// Authentication failed or timed out.
 pub async fn enter(
     mut connection: Connection,
     reader: &mut FrameReader,
@@ -56,16 +56,16 @@ pub async fn enter(
     tokio::select! {
         entered = timeout(config.login_time, entered) => entered.unwrap_or_else(|_| Err(late(&config.login_time))),
         () = place.lost() => {
-            let message = "too many others want to log in, too (milena.login.max.connections)";
+            let message = "too many connections are waiting to authenticate (milena.login.max.connections)";
             Err(io::Error::new(io::ErrorKind::ConnectionAborted, message))
         }
     }
 }
 
-/// Lets a client log in again that has begun so with that message. False where it has left.
+/// Re-authenticates a client, starting with the request `first`. Returns false if the client disconnected.
 ///
 /// # Errors
-/// Its login has failed, or has come to no end.
+/// Authentication failed or timed out.
 pub async fn enter_again(
     connection: &mut Connection,
     reader: &mut FrameReader,
@@ -78,7 +78,7 @@ pub async fn enter_again(
     exchanged.unwrap_or_else(|_| Err(late(&time)))
 }
 
-/// Answers messages until the client has logged in; false where it has left.
+/// Answers SASL messages until the client is authenticated. Returns false if it disconnected.
 async fn exchange(
     connection: &mut Connection,
     reader: &mut FrameReader,
@@ -88,7 +88,7 @@ async fn exchange(
 ) -> io::Result<bool> {
     let config = broker.node.config();
     let may = FrameLimits { bytes: config.max_login_bytes, progress: config.request_progress };
-    // Messages before a login take no memory from clients that have logged in.
+    // Use a separate budget, so that unauthenticated clients cannot starve authenticated ones.
     let memory: &Limits = broker.logins.memory();
     let (peer, mut share) = (connection.peer().clone(), FairShare::default());
     loop {
@@ -108,7 +108,7 @@ async fn exchange(
             Ok(answer) => write_frame(connection, answer, &broker.node, &mut share).await?,
             Err(failure) => {
                 broker.logins.refuse(&peer, login.mechanism(), &failure.reason);
-                // At a time that says nothing of how long the check has taken.
+                // Respond at a fixed time, so that the delay does not reveal how long the check took.
                 sleep_until(asked + config.failed_login_delay).await;
                 if let Some(answer) = failure.answer {
                     write_frame(connection, answer, &broker.node, &mut share).await?;
@@ -123,7 +123,7 @@ async fn exchange(
     }
 }
 
-/// Serves a client that speaks HTTP: librdkafka wants to have its token from here.
+/// Serves the HTTP token endpoint for librdkafka on this connection.
 async fn give_token(
     connection: Connection,
     reader: &mut FrameReader,
@@ -131,7 +131,7 @@ async fn give_token(
 ) -> io::Result<()> {
     let peer = connection.peer().clone();
     let (read, write) = split(connection);
-    // What was read already comes first.
+    // Replay the bytes that were already read.
     let read = io::Cursor::new(reader.take_unread()).chain(read);
     token_endpoint::serve(join(read, write), broker.logins.clone(), peer).await.map_err(io::Error::other)
 }
@@ -141,10 +141,13 @@ fn refused(reason: Denied) -> io::Error {
 }
 
 fn late(time: &Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("no login within {time:?} (milena.login.timeout.ms)"))
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!("authentication did not complete within {time:?} (milena.login.timeout.ms)"),
+    )
 }
 
-/// Whether the client speaks HTTP.
+/// Returns whether the error means that the client sent an HTTP request.
 fn is_http(error: &io::Error) -> bool {
     let frame = error.get_ref().and_then(|error| error.downcast_ref::<FrameError>());
     matches!(frame, Some(FrameError::Http { .. }))

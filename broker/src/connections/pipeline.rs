@@ -1,5 +1,5 @@
-//! Produce requests of one connection that wait for their acknowledgement while later ones are taken. What they brought is
-//! appended already, in their order, and they are answered in it.
+//! Queues a connection's Produce requests while they wait for acknowledgment, so that later requests can be
+//! read. Their records are already appended, and they are answered in order.
 
 use std::{collections::VecDeque, future::pending, sync::Arc};
 
@@ -9,16 +9,16 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::{Appended, CallError, Outcomes};
 
-/// Most requests of a connection that wait; then it is read no further.
+/// Maximum number of pending requests. At this limit, the connection is not read.
 const MAX_WAITING_PRODUCES: usize = 16;
-/// An answer's memory stays with a connection that idles up to so many bytes.
+/// Capacity in bytes that the response buffer keeps between responses.
 const KEPT_FRAME: usize = 256;
 
-/// The requests that wait, oldest first, and memory that is used again for each.
+/// Pending requests, oldest first, and reusable buffers.
 #[derive(Default)]
 pub struct Pipeline {
     waiting: VecDeque<Waiting>,
-    /// Woken when the oldest one may have its answer.
+    /// Woken when the oldest request may be complete.
     waiter: Arc<Waiter>,
     outcomes: Outcomes,
     frame: Vec<u8>,
@@ -27,33 +27,32 @@ pub struct Pipeline {
 struct Waiting {
     request: Appended,
     timer: RequestTimer,
-    /// The share of the memory for requests, which is held until the answer.
+    /// Reservation in the request memory budget, held until the response.
     _memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Pipeline {
-    /// Whether nothing waits.
+    /// Returns whether no request is pending.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Whether one more may wait.
+    /// Returns whether another request can be queued.
     pub fn has_room(&self) -> bool {
         self.waiting.len() < MAX_WAITING_PRODUCES
     }
 
-    /// Memory for the next request.
+    /// Takes the reusable buffer for the next request's results.
     pub fn outcomes(&mut self) -> Outcomes {
         std::mem::take(&mut self.outcomes)
     }
 
-    /// One more waits, behind the others.
+    /// Queues a request.
     pub fn push(&mut self, request: Appended, timer: RequestTimer, memory: Option<OwnedSemaphorePermit>) {
         self.waiting.push_back(Waiting { request, timer, _memory: memory });
     }
 
-    /// Ends once the oldest one can be answered; without any that wait this never ends. Dropped before its end, it has taken
-    /// nothing.
+    /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.
     pub async fn ready(&mut self) {
         match self.waiting.front_mut() {
             Some(first) => first.request.acknowledged(&self.waiter).await,
@@ -61,10 +60,11 @@ impl Pipeline {
         }
     }
 
-    /// The frame of the oldest one's answer and its timer, once it is [`Pipeline::ready`]; empty where its client wants none.
+    /// Removes the oldest request after [`Pipeline::ready`], and returns its response frame (empty for
+    /// `acks=0`) and timer.
     ///
     /// # Errors
-    /// The connection is to be closed instead.
+    /// The connection must be closed instead.
     pub fn take_answer(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
         self.frame.shrink_to(KEPT_FRAME);

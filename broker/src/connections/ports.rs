@@ -1,5 +1,5 @@
-//! The ports on which clients are served. They are opened, changed and closed as the control plane says, while the others and
-//! their connections go on.
+//! Client listeners. They are opened, reconfigured and closed as the control plane requests, without
+//! affecting the other listeners or their connections.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,29 +14,29 @@ use tracing::{Instrument as _, debug, error, info, info_span, warn};
 use super::{client, stopped};
 use crate::broker::Broker;
 
-/// A port that cannot be opened is tried again after so long.
+/// Delay before retrying a listener that failed to open.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// A port that is open.
+/// An open listener.
 struct Port {
     entrance: Arc<ArcSwap<ListenerState>>,
-    /// No more connections are taken.
+    /// Stops the accept loop.
     close: watch::Sender<bool>,
 }
 
 /// The ports of a broker.
 struct Ports {
     broker: Arc<Broker>,
-    /// Those that were opened before anybody was served, and are not used yet.
+    /// Sockets bound at startup and not yet in use.
     bound: Vec<Listener>,
-    /// Where others are opened; the port is that of the listener without which nothing is said.
+    /// Bind address for new listeners. Its port is that of the default plaintext listener.
     first: SocketAddr,
     open: BTreeMap<u16, Port>,
     tasks: JoinSet<()>,
 }
 
-/// Serves clients and other brokers until `stop` turns true; returns once every connection has ended. The first of the
-/// ports that are open already is served in plain text, unless the control plane names others.
+/// Serves clients until `stop` turns true, and returns once every connection has ended. The first socket in
+/// `bound` is served as plaintext, unless the control plane specifies listeners.
 pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let Some(first) = bound.first().map(Listener::address) else { return };
     let mut wanted = broker.node.control.listeners(broker.node.id);
@@ -47,7 +47,7 @@ pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: 
         tokio::select! {
             () = stopped(&mut stop) => break,
             changed = wanted.changed() => if changed.is_err() {
-                // Nobody is left to change it.
+                // The control plane is gone, so the listeners can no longer change.
                 stopped(&mut stop).await;
                 break;
             },
@@ -66,7 +66,7 @@ impl Port {
 }
 
 impl Ports {
-    /// Opens, changes and closes ports; whether all is as it is wanted.
+    /// Opens, updates and closes listeners to match `wanted`. Returns whether all of them succeeded.
     async fn apply(&mut self, wanted: &WantedListeners) -> bool {
         while self.tasks.try_join_next().is_some() {}
         let listeners = match &wanted.served {
@@ -84,17 +84,20 @@ impl Ports {
                     listener = name,
                     port,
                     reason,
-                    "a listener cannot be served; trying again"
+                    "cannot open listener; retrying"
                 );
             }
         }
         let unwanted = |port: &u16| !ports.contains(port);
         let unwanted: Vec<u16> = self.open.keys().copied().filter(unwanted).collect();
         for port in unwanted {
-            info!(broker = self.broker.node.id, port, "a listener is closed: it is not wanted any more");
+            info!(
+                broker = self.broker.node.id,
+                port, "closing listener that was removed from the configuration"
+            );
             self.open.remove(&port).into_iter().for_each(Port::close);
         }
-        // A client that waits there is refused at once.
+        // Close unused sockets, so that clients waiting on them fail immediately.
         self.bound.clear();
         let troubles = i64::from(wanted.refused.is_some()) + failed;
         self.broker.node.metrics.refused_listeners.set(troubles);
@@ -117,7 +120,7 @@ impl Ports {
             Some(place) => self.bound.swap_remove(place),
             None => Listener::bind(address, "spec.listeners of the KafkaCluster").await?,
         };
-        debug!(broker = self.broker.node.id, listener = name, port, "a listener is open");
+        debug!(broker = self.broker.node.id, listener = name, port, "opened listener");
         let entrance = Arc::new(ArcSwap::from_pointee(entrance));
         let close = watch::Sender::new(false);
         self.tasks.spawn(accept(socket, entrance.clone(), self.broker.clone(), close.subscribe()));
@@ -126,7 +129,7 @@ impl Ports {
     }
 }
 
-/// Takes connections until the port is closed; returns once they have all ended.
+/// Accepts connections until the listener is closed, and returns once they have all ended.
 async fn accept(
     listener: Listener,
     entrance: Arc<ArcSwap<ListenerState>>,
@@ -182,17 +185,17 @@ fn admit(
         match admitted {
             Ok(connection) => {
                 if let Err(error) = client::serve(connection, broker.clone(), closed).await {
-                    // Something else than Kafka's protocol, for example TLS where plain text is spoken.
+                    // Not the Kafka protocol, for example TLS on a plaintext listener.
                     if error.kind() == io::ErrorKind::InvalidData
                         && broker.node.limits.misunderstood.is_due_for(&error.to_string())
                     {
-                        warn!(%from, listener, %error, "a client was not understood");
+                        warn!(%from, listener, %error, "closing connection: invalid request");
                     } else {
                         debug!(%from, listener, %error, "connection ended");
                     }
                 }
             }
-            // The client has said nothing: it only looked whether the port is open.
+            // The client sent nothing, as in a TCP health check.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => {
                 broker.node.metrics.failed_handshakes.inc();
@@ -206,9 +209,9 @@ fn admit(
                     );
                 }
                 if broker.node.limits.handshakes.news.is_due_for(&error.to_string()) {
-                    warn!(%from, listener, %error, "no TLS connection; milena_failed_tls_handshakes_total counts them");
+                    warn!(%from, listener, %error, "TLS handshake failed; milena_failed_tls_handshakes_total counts them");
                 } else {
-                    debug!(%from, listener, %error, "no TLS connection");
+                    debug!(%from, listener, %error, "TLS handshake failed");
                 }
             }
         }
@@ -216,9 +219,9 @@ fn admit(
     connections.spawn(serve.instrument(span));
 }
 
-/// Out of file descriptors, most likely: to try again at once would only burn a processor.
+/// Backs off after a failed accept. File descriptors have probably run out, so an immediate retry would spin.
 async fn pause_after(error: &io::Error) {
-    warn!(%error, "cannot accept a connection; trying again in 100 ms");
+    warn!(%error, "cannot accept a connection; retrying in 100 ms");
     sleep(Duration::from_millis(100)).await;
 }
 

@@ -1,4 +1,4 @@
-//! The port of the schema registry: HTTP and HTTPS.
+//! The schema registry's listener, which serves both HTTP and HTTPS.
 
 mod door;
 
@@ -25,23 +25,23 @@ use tracing::debug;
 use crate::broker::Broker;
 use door::{Doors, Visitor};
 
-/// Connections at a time. One more takes the place of another, whose client connects again.
+/// Maximum number of connections. A new connection evicts another, whose client reconnects.
 const MAX_CONNECTIONS: usize = 1024;
-/// A request's headers may include a token.
+/// Allows large headers, because they may include a token.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
-/// Longest body. `max.message.bytes` of the topic limits what is stored.
+/// Maximum body size in bytes. The topic's `max.message.bytes` limits the size of a stored schema.
 const MAX_BODY_BYTES: usize = 8 << 20;
 /// Longer bodies are read and parsed [`MAX_LONG_BODIES`] at a time.
 const SHORT_BODY_BYTES: u64 = 64 * 1024;
 /// A short body with more JSON tokens counts as long, because its parse tree is large.
 const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
-/// A client has so long to send a body.
+/// Time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Out of file descriptors, most likely: then it is tried again after so long.
+/// Delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Gives the broker of this process that answers now.
+/// Returns the broker of this process that currently serves the registry.
 pub type Answering = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
 
 struct Port {
@@ -54,7 +54,7 @@ struct Port {
 pub async fn serve_schemas(listener: Listener, broker: Answering) {
     let port =
         Arc::new(Port { broker, doors: Doors::default(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
-    // Each may hold a head and a short body.
+    // Each connection may buffer its headers and a short body.
     let (places, most) = (
         PendingConnections::default(),
         (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS),
@@ -75,7 +75,7 @@ pub async fn serve_schemas(listener: Listener, broker: Answering) {
                 ended = port.serve(connection) => if let Err(error) = ended {
                     debug!(%from, %error, "a connection to the schema registry ended");
                 },
-                () = place.lost() => debug!(%from, "a connection to the schema registry makes room for another"),
+                () = place.lost() => debug!(%from, "evicted a schema registry connection: too many connections"),
             }
         });
     }
@@ -83,7 +83,7 @@ pub async fn serve_schemas(listener: Listener, broker: Answering) {
 
 impl Port {
     async fn serve(&self, connection: Connection) -> io::Result<()> {
-        // The broker is not kept: it may stop while the connection stays.
+        // Do not hold on to the broker, which may stop while the connection stays open.
         let (connection, visitor) = {
             let node = (self.broker)().ok_or(io::ErrorKind::NotConnected)?.node.clone();
             connection.prepare(&node.config(), 1)?;
@@ -98,7 +98,7 @@ impl Port {
     }
 
     async fn answer(&self, visitor: &Visitor, request: Request<Incoming>) -> Reply {
-        let Some(broker) = (self.broker)() else { return Error::new(503, "No broker runs").into() };
+        let Some(broker) = (self.broker)() else { return Error::new(503, "No broker is running").into() };
         let reply = self.answer_by(&broker, visitor, request).await.unwrap_or_else(Reply::from);
         broker.schemas.count_request(reply.status);
         reply
@@ -114,9 +114,9 @@ impl Port {
         if let Some(body) = describe_server(broker, head.uri.path()) {
             return Ok(Reply { status: 200, body });
         }
-        // Or any site that somebody has open could change the registry on their laptop.
+        // Otherwise any website open in a developer's browser could modify a local registry.
         if head.method != Method::GET && head.headers.contains_key(ORIGIN) {
-            let message = "Web pages may not change the registry: the request has a header Origin";
+            let message = "Web pages may not change the registry: the request has an Origin header";
             return Err(Error::new(Error::FORBIDDEN, message));
         }
         let authorization = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
@@ -126,7 +126,7 @@ impl Port {
             .map_err(|denied| {
                 Error::new(
                     Error::UNAUTHORIZED,
-                    format!("Unauthorized: {}", denied.told().unwrap_or("the credentials are refused")),
+                    format!("Unauthorized: {}", denied.told().unwrap_or("invalid credentials")),
                 )
             })?;
         let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > SHORT_BODY_BYTES);
@@ -141,7 +141,8 @@ impl Port {
     }
 }
 
-/// What needs no login. By the cluster's id a client sees whose registry this is, before it sends a password.
+/// Serves the unauthenticated metadata routes. The cluster ID lets a client verify the registry before it
+/// sends a password.
 fn describe_server(broker: &Broker, path: &str) -> Option<String> {
     let body = match path {
         "/v1/metadata/id" => {
@@ -164,9 +165,10 @@ async fn read_body(body: Incoming) -> Result<String, Error> {
     // The body is copied several times before its schema is parsed.
     let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
     let read = timeout(BODY_TIMEOUT, milena_http::read_body(body, limit)).await;
-    let read = read.map_err(|_| Error::new(408, format!("No whole body within {BODY_TIMEOUT:?}")))?;
+    let read = read
+        .map_err(|_| Error::new(408, format!("The request body was not received within {BODY_TIMEOUT:?}")))?;
     let bytes =
-        read.map_err(|_| Error::new(413, format!("The body is cut short, or longer than {limit} bytes")))?;
+        read.map_err(|_| Error::new(413, format!("The body is truncated or longer than {limit} bytes")))?;
     String::from_utf8(bytes.into()).map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))
 }
 

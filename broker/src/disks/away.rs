@@ -1,5 +1,5 @@
-//! Logs of deleted topics that can be brought back (rule 12): closed, out of everybody's sight, and found again by the topic's
-//! id, whatever name it has when it comes back.
+//! Logs of soft-deleted topics (rule 12). They are closed and hidden, and are found again by topic ID, even
+//! if the topic is restored under another name.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -15,7 +15,7 @@ use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, Storage
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-/// Closes a replica whose topic was deleted, and leaves its log where it is.
+/// Closes the replica of a soft-deleted topic, and keeps its log on disk.
 pub fn put_away(replica: &Partition, dir: &LogDir) {
     let (high_watermark, cleaned_to) = (replica.high_watermark(), replica.cleaned_to().unwrap_or(0));
     let Some(mut log) = replica.take_log() else { return };
@@ -28,12 +28,14 @@ pub fn put_away(replica: &Partition, dir: &LogDir) {
         )
     });
     match closed {
-        Ok(()) => info!(partition = %tp, topic_id = %replica.topic_id, "put away: its topic was deleted"),
-        Err(error) => warn!(partition = %tp, %error, "the log of a deleted topic is not closed in order"),
+        Ok(()) => {
+            info!(partition = %tp, topic_id = %replica.topic_id, "closed the log of a soft-deleted topic")
+        }
+        Err(error) => warn!(partition = %tp, %error, "cannot cleanly close the log of a soft-deleted topic"),
     }
 }
 
-/// The logs in a directory that are not open.
+/// Returns the logs in a directory that are not open.
 ///
 /// # Errors
 /// The directory cannot be read.
@@ -44,11 +46,11 @@ pub fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, Storag
     dir.closed(|tp| open.contains(tp))
 }
 
-/// Gives logs that lie under other names the places of the partitions that they belong to, and sets aside what other topics have
-/// there. The answer is the directory of each that was found.
+/// Finds the logs of `wanted` by topic ID and renames them to their partitions' paths, after setting aside
+/// other topics' logs there. Returns the log directory of each log found.
 ///
 /// # Errors
-/// A directory cannot be read, or changed.
+/// A directory cannot be read or modified.
 pub fn give_places(
     dirs: &LogDirs,
     hosted: &Hosted,
@@ -69,15 +71,15 @@ pub fn give_places(
     for (tp, id) in wanted {
         if let Some((dir, log)) = lying.remove(&(*id, tp.partition())) {
             dir.rename_to_partition(&log, tp)?;
-            info!(partition = %tp, topic_id = %id, from = %log.path.display(), "the log is found and has its place again");
+            info!(partition = %tp, topic_id = %id, from = %log.path.display(), "found the log by topic ID and moved it into place");
             found.insert(tp.clone(), dir.clone());
         }
     }
     Ok(found)
 }
 
-/// Ends the transactions that were open when a topic was deleted: their coordinators have forgotten them. A producer that is still
-/// in one finds out by the next epoch.
+/// Aborts the transactions that were open when the topic was deleted, because their coordinators have
+/// forgotten them. The epoch bump fences any producer that is still in one.
 pub fn end_open_transactions(replica: &Partition) {
     let Ok(producers) = replica.active_producers() else { return };
     for open in producers.iter().filter(|producer| producer.current_txn_first_offset.is_some()) {
@@ -86,17 +88,17 @@ pub fn end_open_transactions(replica: &Partition) {
         match replica.write_marker(marker) {
             Ok(_) => info!(
                 partition = %replica.name(), producer = open.producer_id,
-                "a transaction that was open when the topic was deleted is aborted"
+                "aborted a transaction that was open when the topic was deleted"
             ),
             Err(error) => error!(
                 partition = %replica.name(), producer = open.producer_id, error = %error.message,
-                "a transaction from before the topic's deletion stays open: kafka-transactions.sh abort ends it"
+                "cannot abort a transaction that was open when the topic was deleted; use kafka-transactions.sh abort"
             ),
         }
     }
 }
 
-/// Bytes of the deleted topics that lie here, by topic id.
+/// Returns the bytes that soft-deleted topics use on this broker, by topic ID.
 ///
 /// # Errors
 /// A directory cannot be read.
@@ -116,12 +118,12 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
     Ok(sizes)
 }
 
-/// Where a disk needs the room, deleted topics go for good before clients are refused: one after the other, the one that was
-/// deleted first, on all brokers.
+/// Purges soft-deleted topics when a disk is low on space, before writes have to be rejected. Topics are
+/// purged one at a time, oldest first, on all brokers.
 pub fn make_room(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
-    // What was to go just now may not have given its room back yet.
+    // A removal in progress may not have freed its space yet.
     if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;
     }
@@ -133,7 +135,7 @@ pub fn make_room(dirs: &LogDirs, node: &Node) {
         if let Some((id, topic)) = oldest {
             warn!(
                 directory = %dir.path().display(), topic = topic.name(), topic_id = %id,
-                "the disk needs room: the topic that was deleted first goes for good"
+                "low on disk space; permanently deleting the oldest soft-deleted topic"
             );
             node.control.delete_for_good(id, topic.uid);
         }
@@ -157,7 +159,8 @@ mod tests {
             dirs.opened()[dir].create_log(&tp, id, Arc::new(LogConfig::default()), 0).unwrap();
             tp
         };
-        // The old topic's log lies where the new one's is to be, and that of the new one elsewhere, in another directory.
+        // The old topic's log occupies the new topic's path. The new topic's log has another name, in another
+        // directory.
         let (sample, other) = (create(0, "sample", old), create(1, "elsewhere", new));
         let wanted = [
             (sample.clone(), new),

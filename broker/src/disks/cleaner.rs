@@ -1,8 +1,8 @@
-//! Compaction in the background: a pool of threads (`log.cleaner.threads`) that takes the dirtiest log first.
+//! The log cleaner: a pool of `log.cleaner.threads` threads that compacts the dirtiest log first.
 //!
-//! A round looks at all compacted logs once and queues those that are due; threads take them one by one. When the
-//! queue is empty, the next round begins after `log.cleaner.backoff.ms`. All threads share one throttle, and the
-//! memory that settings give to the pool.
+//! Each round checks all compacted logs once and queues those that are due. When the queue is empty, the next
+//! round starts after `log.cleaner.backoff.ms`. All threads share one throttle and the configured cleaner
+//! memory.
 
 use std::{
     collections::HashMap,
@@ -25,24 +25,24 @@ use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-/// A cleaner that waits looks this often whether it is to stop.
+/// Interval at which a throttled thread checks for shutdown.
 const NAP: Duration = Duration::from_millis(200);
 
-/// Looks for logs to compact from time to time.
+/// Schedules compaction rounds.
 pub struct Cleaner {
     since: Duration,
     pool: Arc<Pool>,
 }
 
-/// What the threads share.
+/// State shared by the cleaner threads.
 struct Pool {
-    /// The dirtiest log is the last.
+    /// Logs due for compaction, dirtiest last.
     queue: Mutex<Vec<Arc<Partition>>>,
     threads: AtomicUsize,
     stop: AtomicBool,
     began: Instant,
     throttle: Mutex<Throttle>,
-    /// Logs that cannot be cleaned: each until it is opened anew.
+    /// Logs that cannot be compacted. Each is skipped until it is reopened.
     uncleanable: Mutex<HashMap<(Uuid, i32), Weak<Partition>>>,
 }
 
@@ -67,7 +67,8 @@ impl Drop for Cleaner {
 }
 
 impl Cleaner {
-    /// Puts settings in force, and starts threads where there is work; `passed` is the time since the last look.
+    /// Applies the configuration and starts threads if there is work. `passed` is the time since the last
+    /// call.
     pub fn start_due(
         &mut self,
         hosted: &Hosted,
@@ -94,13 +95,13 @@ impl Cleaner {
             }
             return;
         }
-        // The first thread has queued what there is: others help.
+        // The first thread has filled the queue. Start more threads to drain it.
         for _ in running..config.cleaner_threads.min(running.saturating_add(queued)) {
             self.start(config, metrics, |_, _| ());
         }
     }
 
-    /// Ends all cleanings early; what they wrote is thrown away.
+    /// Aborts running compactions and discards their output.
     pub fn stop(&self) {
         self.pool.stop.store(true, Ordering::Release);
     }
@@ -125,7 +126,7 @@ impl Cleaner {
 }
 
 impl Pool {
-    /// Queues those that are due.
+    /// Queues the logs that are due for compaction.
     fn queue_due(&self, logs: &[Arc<Partition>], metrics: &CleanerMetrics) {
         self.uncleanable.lock().retain(|_, replica| replica.strong_count() > 0);
         let now_ms = clock::now_ms();
@@ -149,7 +150,7 @@ impl Pool {
         metrics.uncleanable_partitions.set(i64::try_from(uncleanable).unwrap_or(i64::MAX));
     }
 
-    /// Cleans what is queued, until nothing is.
+    /// Compacts queued logs until the queue is empty.
     fn work(&self, limits: &CleanerLimits, metrics: &CleanerMetrics) {
         loop {
             let next = self.queue.lock().pop();
@@ -160,8 +161,8 @@ impl Pool {
         }
     }
 
-    /// Compacts one log, in as many passes as the memory for keys makes of it. Appends wait only while segments
-    /// change places.
+    /// Compacts one log, in several passes if its keys do not fit in memory. Appends are blocked only while
+    /// segments are swapped.
     fn clean(
         &self,
         replica: &Arc<Partition>,
@@ -172,7 +173,8 @@ impl Pool {
             let (now_ms, high_watermark) = (clock::now_ms(), replica.high_watermark());
             let task = replica.with_log(|log| log.clean_task(now_ms, high_watermark));
             let Some(task) = task.transpose()?.flatten() else { return Ok(()) };
-            // The task may replace marked records with later ones. A mark that is set after this check includes all of them.
+            // Compaction could replace records that a pending restore point has marked with later ones. A mark set after
+            // this check includes those later records.
             if replica.archived().is_some_and(|archived| archived.is_marked()) {
                 return Ok(());
             }
@@ -187,7 +189,7 @@ impl Pool {
                     remove_after(garbage, delay);
                 }
             }
-            // It waits for cleanings, and would wait for ever for a log that is cleaned all the time.
+            // Retention yields to compaction, so it would never run on a log that is compacted continuously.
             retain(replica);
             metrics.count(&stats);
             let CleanStats { bytes_read, bytes_written, map_percent, complete } = stats;
@@ -202,18 +204,18 @@ impl Pool {
         let partition = replica.name();
         match error {
             StorageError::Deleted { .. } | StorageError::Closed { .. } => {}
-            StorageError::CleaningStopped { .. } => info!(%partition, %error, "not compacted this time"),
+            StorageError::CleaningStopped { .. } => info!(%partition, %error, "compaction was interrupted"),
             StorageError::Corrupt { .. } | StorageError::Records(_) => {
                 if matches!(error, StorageError::Records(milena_records::RecordsError::BeyondMemory { .. })) {
-                    error!(%partition, %error, "not compacted any more until this broker starts with more memory");
+                    error!(%partition, %error, "compaction is disabled for this partition until the broker restarts with more memory");
                 } else {
-                    error!(%partition, %error, "DAMAGE: not compacted any more until this broker starts anew; let a healthy replica replace this one, or delete the records up to it");
+                    error!(%partition, %error, "DAMAGE: the log is corrupt, so compaction is disabled for this partition until the broker restarts; rebuild this replica from a healthy one, or delete the records up to the corrupt batch");
                 }
                 let mut uncleanable = self.uncleanable.lock();
                 uncleanable.insert((replica.topic_id, replica.index), Arc::downgrade(replica));
                 metrics.uncleanable_partitions.set(i64::try_from(uncleanable.len()).unwrap_or(i64::MAX));
             }
-            error => warn!(%partition, %error, "not compacted; tried again in the next round"),
+            error => warn!(%partition, %error, "compaction failed; retrying in the next round"),
         }
     }
 
@@ -236,8 +238,8 @@ impl Pace for Pool {
     }
 }
 
-/// What a cleaning of the log would find, after its active segment was sealed where `max.compaction.lag.ms` asks
-/// for that.
+/// Returns the log's cleanable range, after rolling the active segment if `max.compaction.lag.ms` requires
+/// it.
 fn cleanable(replica: &Partition, now_ms: i64) -> Result<Option<Cleanable>, StorageError> {
     let high_watermark = replica.high_watermark();
     let found = replica.with_log(|log| {

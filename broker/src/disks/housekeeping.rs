@@ -1,4 +1,4 @@
-//! What logs need from time to time: retention, checkpoints, and an orderly end.
+//! Periodic log maintenance (retention, checkpoints, free space) and clean shutdown.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -11,15 +11,15 @@ use tracing::{error, info};
 
 use super::{away::make_room, cleaner::Cleaner};
 
-/// How often the time is written down, by which the next start tells whether the clock has jumped.
+/// Interval for persisting the current time, which the next start uses to detect clock jumps.
 const NOTE_TIME: Duration = Duration::from_secs(300);
-/// What the kubelet sets in every container.
+/// Environment variable that the kubelet sets in every container.
 const IN_POD: &str = "KUBERNETES_SERVICE_HOST";
-/// In a pod: a file that lies in the kubelet's own directory, and one that lies with the node's images.
+/// In a pod, paths on the kubelet's file system and on the node's image file system.
 const OF_KUBELET: &str = "/etc/hosts";
 const OF_IMAGES: &str = "/";
 
-/// When what was done last.
+/// Timers of the maintenance tasks.
 #[derive(Default)]
 pub struct Housekeeping {
     since_retention: Duration,
@@ -27,12 +27,12 @@ pub struct Housekeeping {
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
-    /// Held while the mark of the directories is raised.
+    /// Held while the directories' snapshot detection mark is raised.
     marking: Arc<Mutex<()>>,
 }
 
 impl Housekeeping {
-    /// Looks at the clock and at the disks, before logs are opened.
+    /// Checks the clock and the disks. Runs before logs are opened.
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
@@ -41,14 +41,14 @@ impl Housekeeping {
             {
                 info!(
                     directory = %dir.path().display(), percent,
-                    "on the node's own file system: what the kubelet wants free stays free, unless log.dir.reserved.bytes is set"
+                    "log directory is on the node's own file system; reserving space to avoid kubelet eviction, unless log.dir.reserved.bytes is set"
                 );
             }
         }
         Housekeeping { since_time_noted: NOTE_TIME, ..Housekeeping::default() }
     }
 
-    /// Does what is due; `passed` is the time since the last look.
+    /// Runs the tasks that are due. `passed` is the time since the last call.
     pub fn run_due(&mut self, dirs: &LogDirs, node: &Node, passed: Duration) {
         let config = node.config();
         self.watch_clock(node, passed);
@@ -88,7 +88,7 @@ impl Housekeeping {
             let all: Vec<Arc<Partition>> = view.hosted.replicas().cloned().collect();
             for dir in dirs.in_service() {
                 if let Err(error) = checkpoint(dir, &all) {
-                    error!(%error, "checkpoints cannot be written; starts take longer until they can");
+                    error!(%error, "cannot write checkpoints; restarts will be slower until this is fixed");
                     dir.fail(&error);
                 }
             }
@@ -106,7 +106,8 @@ impl Housekeeping {
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 
-    /// Aside: it waits for the disk, and elections wait for this task.
+    /// Raises the mark on a blocking thread, because that waits for the disk and leader changes wait for this
+    /// task.
     fn raise_mark(&self, dirs: &Arc<LogDirs>) {
         if dirs.is_beyond_mark() && !self.marking.is_locked() {
             let (dirs, marking) = (dirs.clone(), self.marking.clone());
@@ -119,21 +120,24 @@ impl Housekeeping {
         }
     }
 
-    /// The broker stops: every snapshot from before has a lower mark than the one that its Lease is left with.
+    /// Raises the mark at shutdown, so that every earlier volume snapshot has a lower mark than the one left
+    /// in the Lease.
     pub fn raise_last_mark(&self, dirs: &LogDirs) {
         let _marking = self.marking.lock();
         dirs.raise_mark();
     }
 
-    /// A replica is gone: checkpoints are due, which are written whole and from the replicas that there are.
+    /// Schedules a checkpoint after a replica was removed. Checkpoints are rewritten in full from the
+    /// remaining replicas.
     pub fn replica_is_gone(&mut self) {
         self.since_checkpoint = Duration::MAX;
     }
 
-    /// Closes all logs of a directory in order. The mark of a clean stop, which follows, makes them durable.
+    /// Cleanly closes all logs of a directory. The clean shutdown marker, written afterward, makes them
+    /// durable.
     ///
     /// # Errors
-    /// Something could not be written.
+    /// A write failed.
     pub fn close(&mut self, dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> {
         self.cleaner.stop();
         let cleaned = cleaned_to(dir, all);
@@ -166,7 +170,7 @@ fn checkpoint(dir: &LogDir, all: &[Arc<Partition>]) -> Result<(), StorageError> 
     write_offsets(dir, all, &cleaned_to(dir, all))
 }
 
-/// How far each compacted log of a directory has been compacted.
+/// Returns the cleaner offset of each compacted log in a directory.
 fn cleaned_to(dir: &LogDir, all: &[Arc<Partition>]) -> Vec<(TopicPartition, i64)> {
     let here = all.iter().filter(|replica| replica.lies_in(dir));
     here.filter_map(|replica| Some((name(replica), replica.cleaned_to()?))).collect()

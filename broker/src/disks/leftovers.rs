@@ -1,5 +1,7 @@
-//! Logs on disk that no topic here has any more: what was deleted or moved to other brokers while this broker was away
-//! goes, what no object knows stays where it is, unserved, and is reported (rule 12).
+//! Handles logs on disk that belong to no hosted partition (rule 12).
+//!
+//! Logs that were deleted or reassigned while this broker was down are removed. Logs of unknown topics are
+//! kept, not served, and reported.
 
 use std::collections::HashSet;
 
@@ -10,24 +12,24 @@ use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, Topic
 use tracing::{info, warn};
 use uuid::Uuid;
 
-/// What became of the logs that no topic has.
+/// Result of a scan for orphaned logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leftovers {
-    /// Deleted, as it is recorded.
+    /// Logs removed because their topic's deletion is recorded.
     pub deleted: usize,
-    /// Deleted, because other brokers have them now.
+    /// Logs removed because they were reassigned to other brokers.
     pub moved: usize,
-    /// Kept, though no object knows them.
+    /// Logs kept although no KafkaTopic matches them.
     pub unknown: usize,
-    /// The topics of all that is still there.
+    /// IDs of the topics that still have closed logs on disk.
     pub lying: HashSet<Uuid>,
 }
 
-/// Looks through the data directories once, with a picture that the control plane has given in full; logs that are
-/// open need no look.
+/// Scans the closed logs in all directories. `image` must be a complete metadata image from the control
+/// plane.
 ///
 /// # Errors
-/// A directory cannot be read, or a log in it cannot be taken away.
+/// A directory cannot be read, or a log cannot be removed.
 pub fn sort_out(
     dirs: &LogDirs,
     me: i32,
@@ -39,7 +41,7 @@ pub fn sort_out(
     Ok(leftovers)
 }
 
-/// The logs in a directory that are not open here.
+/// Returns the logs in a directory that are not open.
 ///
 /// # Errors
 /// The directory cannot be read.
@@ -65,7 +67,7 @@ fn sort_out_one(
     for PartitionDir { topic_partition, topic_id, path } in dir.closed(is_open(image, hosted))? {
         let Some(id) = topic_id else { continue };
         if path != dir.partition_path(&topic_partition) {
-            // It was set aside, for another topic had taken its name.
+            // The log was set aside because another topic took its name.
             if image.deleted.contains(&id) && !image.known.contains(&id) {
                 info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "deleted");
                 remove_later(Garbage::directory(path));
@@ -77,26 +79,26 @@ fn sort_out_one(
         }
         let state = image.topic_by_id(id).and_then(|topic| topic.partition(topic_partition.partition()));
         if let Some(state) = state.filter(|state| !state.replicas.contains(&me)) {
-            info!(partition = %topic_partition, topic_id = %id, %state, "moved to other brokers while this one was away");
+            info!(partition = %topic_partition, topic_id = %id, %state, "removing a replica that was reassigned while this broker was down");
             remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.moved += 1;
             continue;
         }
-        // The next checkpoints will say nothing of it.
+        // Future checkpoints will omit this log.
         dir.mark_unopened_soft_deleted(&topic_partition)?;
         if image.known.contains(&id) {
             leftovers.lying.insert(id);
             continue;
         }
         if image.deleted.contains(&id) {
-            info!(partition = %topic_partition, topic_id = %id, "deleted while this broker was away");
+            info!(partition = %topic_partition, topic_id = %id, "removing the log of a topic that was deleted while this broker was down");
             remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.deleted += 1;
         } else {
             warn!(
                 partition = %topic_partition, topic_id = %id, path = %path.display(),
-                "a log of a topic that no object knows is kept and not served: to have it back, make a KafkaTopic \
-                 with the annotation milena.dev/topic-id; to be rid of it, remove the folder"
+                "found a log that matches no KafkaTopic; it is kept but not served. To recover it, create a KafkaTopic \
+                 with the annotation milena.dev/topic-id; to discard it, remove the directory"
             );
             leftovers.unknown += 1;
             leftovers.lying.insert(id);

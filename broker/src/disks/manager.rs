@@ -1,4 +1,5 @@
-//! Keeps this broker's replicas in line with the picture of the cluster: opens, leads, closes, deletes.
+//! Reconciles this broker's replicas with the metadata image: opens logs, applies leadership, and closes or
+//! deletes logs.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -38,16 +39,16 @@ use super::{
     spelling::refuse_twins,
 };
 
-/// Leaders begin to lead by so many threads at a time.
+/// Maximum number of threads that apply leadership changes.
 const THREADS: usize = 8;
-/// Fewer replicas than this are not worth a thread.
+/// Minimum number of replicas per thread for threads to pay off.
 const FEW_REPLICAS: usize = 16;
-/// How often logs that failed to open are tried again, and housekeeping is looked at.
+/// Interval of the housekeeping timer.
 const TICK: Duration = Duration::from_secs(1);
-/// How many ticks lie between two tries to open a log that failed.
+/// Ticks between attempts to open a log that failed to open.
 const RETRY_TICKS: u32 = 30;
 
-/// The one owner of a broker's data directories.
+/// The sole owner of a broker's log directories.
 pub struct Manager {
     node: Arc<Node>,
     peers: Arc<Peers>,
@@ -56,29 +57,31 @@ pub struct Manager {
     dirs: Arc<LogDirs>,
     me: Member,
     images: watch::Receiver<Arc<ClusterImage>>,
-    /// Replicas of topics that no client sees: their object is missing, their deletion is not recorded (rule 12).
+    /// Replicas hidden from clients because their KafkaTopic is missing but no deletion is recorded (rule
+    /// 12).
     hidden: HashMap<Uuid, Arc<HostedTopic>>,
     housekeeping: Housekeeping,
-    /// A log directory went out of service.
+    /// Notified when a log directory goes offline.
     failure: Arc<Notify>,
-    /// How many of those that were opened are out of service, as far as that was acted on.
+    /// Number of directory failures already handled.
     failures: usize,
-    /// What the control plane was told that this broker cannot serve.
+    /// Partitions last reported to the control plane as unserved.
     told: BTreeSet<PartitionKey>,
-    /// Whether logs that no topic has were looked for, since something was deleted for good.
+    /// Whether orphaned logs were scanned since the last permanent topic deletion.
     sorted_out: bool,
-    /// Topics that may have logs here which are not open; none before that was looked for.
+    /// Topics that may have closed logs on disk; `None` before the first scan.
     lying: Option<HashSet<Uuid>>,
-    /// Replicas whose topics were deleted and are back, until it is known who leads them.
+    /// Replicas of restored topics whose leader is not known yet.
     returned: Vec<Arc<Partition>>,
-    /// Whether replicas have come, gone or changed their part since they were counted.
+    /// Whether the replica metrics are out of date.
     uncounted: bool,
-    /// Copies that the last life did not finish, with the directory that they lie in.
+    /// Partial copies from moves that the last shutdown interrupted, with their directories.
     interrupted: Vec<(Arc<LogDir>, PartitionDir)>,
 }
 
 impl Manager {
-    /// A manager of this broker's replicas: it tells `peers` which of them follow, and reports those that `coordinators` cannot read.
+    /// Creates a manager. It assigns followers to `peers`, and reports the partitions that `coordinators`
+    /// cannot load.
     pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>, moves: Arc<Moves>) -> Manager {
         let node = peers.node.clone();
         let (dirs, images) = (node.dirs.clone(), node.control.image());
@@ -112,7 +115,7 @@ impl Manager {
         }
     }
 
-    /// Follows the picture of the cluster until the stop, then closes all logs in order.
+    /// Applies metadata images until shutdown, then closes all logs cleanly.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks: u32 = 0;
         let mut tick = tokio::time::interval(TICK);
@@ -122,7 +125,7 @@ impl Manager {
         self.apply_newest_image(true);
         for dir in self.dirs.in_service() {
             if let Err(error) = dir.mark_recovered() {
-                error!(%error, "the next start will look all logs over again");
+                error!(%error, "cannot mark the log directory as recovered; the next start will recover all logs again");
             }
         }
         loop {
@@ -155,7 +158,8 @@ impl Manager {
         block_in_place(|| self.close());
     }
 
-    /// Acts on the newest picture, then shows it. `all`: topics that did not change are looked at, too.
+    /// Applies the latest image, then publishes it to request handlers. With `all`, also revisits unchanged
+    /// topics.
     fn apply_newest_image(&mut self, all: bool) {
         let image = self.images.borrow_and_update().clone();
         self.hide_what_is_gone(&image);
@@ -167,7 +171,7 @@ impl Manager {
         let (hosted, moved) = block_in_place(|| self.open_and_close(&view, &image, all));
         self.peers.set_view(View { image, hosted });
         block_in_place(|| moved.iter().for_each(|replica| self.delete(replica)));
-        // Fetches that watch what is gone find out by the new picture.
+        // Wake fetches on removed replicas, so that they see the new image.
         moved.iter().for_each(|replica| replica.announce_change());
         self.uncounted = true;
         let older = self.node.view().image.older;
@@ -176,8 +180,8 @@ impl Manager {
         self.report_unserved();
     }
 
-    /// Topics that are gone are so for every request before their logs are closed: a request that waits is told of a topic
-    /// that there is not, rather than of a leader elsewhere.
+    /// Hides removed topics before their logs are closed, so that a waiting request gets an unknown-topic
+    /// error instead of a not-leader error.
     fn hide_what_is_gone(&mut self, image: &ClusterImage) {
         let view = self.node.view();
         let (_, gone) = view.image.differences(image);
@@ -197,7 +201,7 @@ impl Manager {
         topics.iter().flat_map(|topic| topic.open.values()).for_each(|replica| replica.announce_change());
     }
 
-    /// Others may lead it.
+    /// Reports the partitions that this broker cannot serve, so that another replica can lead them.
     fn report_unserved(&mut self) {
         let mut unserved = coordinators::unreadable(&self.coordinators);
         unserved.extend(self.node.view().hosted.unserved());
@@ -207,7 +211,7 @@ impl Manager {
         }
     }
 
-    /// What lies in a log directory that is out of service is served no more.
+    /// Takes the replicas in failed log directories offline.
     fn take_offline(&mut self) {
         let failed: Vec<Arc<LogDir>> =
             self.dirs.opened().iter().filter(|dir| dir.failure().is_some()).cloned().collect();
@@ -221,11 +225,10 @@ impl Manager {
         for dir in &failed {
             self.dirs.note_failure(dir);
             let why = dir.failure().unwrap_or_default();
-            let reason =
-                Arc::from(format!("log directory {} is out of service: {why}", dir.path().display()));
+            let reason = Arc::from(format!("log directory {} is offline: {why}", dir.path().display()));
             let lost = hosted.take_offline(&reason, |replica| replica.lies_in(dir));
             if !lost.is_empty() {
-                error!(directory = %dir.path().display(), partitions = lost.len(), "partitions are offline");
+                error!(directory = %dir.path().display(), partitions = lost.len(), "log directory failed; its partitions are offline");
             }
             gone.extend(lost);
         }
@@ -237,11 +240,13 @@ impl Manager {
         self.report_unserved();
         if self.dirs.in_service().next().is_none() {
             let reasons = self.dirs.out_of_service().map(|(path, why)| format!("{}: {why}", path.display()));
-            self.node.fail(format!("no log directory is left: {}", reasons.collect::<Vec<_>>().join("; ")));
+            self.node
+                .fail(format!("all log directories are offline: {}", reasons.collect::<Vec<_>>().join("; ")));
         }
     }
 
-    /// Once, with the first picture that is not from memory.
+    /// Scans for orphaned logs if a scan is due and the image came from the control plane, not from the local
+    /// copy.
     fn sort_out_leftovers(&mut self) {
         let view = self.node.view();
         if self.sorted_out || view.image.from_memory {
@@ -255,12 +260,13 @@ impl Manager {
                 self.resume_moves();
             }
             Err(error) => {
-                warn!(%error, "logs of deleted topics cannot be looked for; tried again at the next change")
+                warn!(%error, "cannot scan for logs of deleted topics; retrying at the next metadata change")
             }
         }
     }
 
-    /// Goes on with moves between directories that the last stop interrupted; copies of what is not here any more go.
+    /// Resumes interrupted moves between log directories, and removes copies of replicas that are no longer
+    /// hosted.
     fn resume_moves(&mut self) {
         let view = self.node.view();
         for (to, copy) in std::mem::take(&mut self.interrupted) {
@@ -276,7 +282,7 @@ impl Manager {
         }
     }
 
-    /// What is hosted from now on, and what other brokers have now.
+    /// Returns the new set of hosted replicas, and the replicas that were reassigned to other brokers.
     fn open_and_close(
         &mut self,
         view: &View,
@@ -333,7 +339,8 @@ impl Manager {
         }
     }
 
-    /// Closes hidden topics that may come back much later, whose names others have taken, or that are back under other names.
+    /// Closes hidden topics that are soft-deleted, whose name another topic took, or that were restored under
+    /// a new name.
     fn put_away(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
@@ -356,7 +363,7 @@ impl Manager {
         }
     }
 
-    /// Ends what was open in topics when they were deleted, where this broker leads them now.
+    /// Aborts leftover transactions in the restored partitions that this broker now leads.
     fn end_transactions(&mut self) {
         self.returned.retain(|replica| {
             if replica.is_leader() {
@@ -378,11 +385,14 @@ impl Manager {
                 info!(partition = %tp, topic_id = %replica.topic_id, "deleted");
                 remove_later(readers.and(files));
             }
-            Err(error) => error!(partition = %tp, %error, "cannot be deleted; the next start tries again"),
+            Err(error) => {
+                error!(partition = %tp, %error, "cannot delete the log; retrying at the next start")
+            }
         }
     }
 
-    /// Puts settings in force, unless they are `settled`, and answers what has to be opened.
+    /// Applies the topic's configuration unless it is `settled`, and returns the replicas that must be
+    /// opened.
     fn bring_in_line(
         &mut self,
         hosted: &mut Hosted,
@@ -406,7 +416,7 @@ impl Manager {
             .filter(is_mine)
             .filter(|index| !open.open.contains_key(index) && !open.offline.contains_key(index))
             .collect();
-        // Thousands of new leaders at once are no reason to read all their topics' settings.
+        // Avoid resolving every topic's configuration when thousands of leaders change at once.
         if settled && missing.is_empty() {
             return Vec::new();
         }
@@ -418,7 +428,7 @@ impl Manager {
         missing.into_iter().map(opening).collect()
     }
 
-    /// Finds the directory of each.
+    /// Chooses the log directory for each replica.
     fn place(&self, openings: &mut [Opening], hosted: &Hosted) {
         if openings.is_empty() {
             return;
@@ -431,12 +441,12 @@ impl Manager {
             let wished = self.moves.take_wish(key);
             match placement.place(&tp, self.me.broker, state, wished.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
-                Err(reason) => error!(partition = %tp, "not served: {reason}"),
+                Err(reason) => error!(partition = %tp, "partition is not served: {reason}"),
             }
         }
     }
 
-    /// Closes all logs and says that it was done in order, where it was.
+    /// Closes all logs, and writes the clean shutdown marker where that is safe.
     fn close(&mut self) {
         self.moves.stop();
         let view = self.node.view();
@@ -448,9 +458,7 @@ impl Manager {
             .collect();
         let is_remembered = self.node.control.is_remembered();
         if !is_remembered {
-            error!(
-                "not stopped in order: the last known state of this broker's partitions is not on the disk"
-            );
+            error!("unclean shutdown: the latest partition states could not be saved to disk");
         }
         self.housekeeping.raise_last_mark(&self.dirs);
         for dir in self.dirs.in_service() {
@@ -459,32 +467,32 @@ impl Manager {
                 false => Ok(()),
             });
             if let Err(error) = closed {
-                error!(directory = %dir.path().display(), %error, "not stopped in order: the next start looks its logs over");
+                error!(directory = %dir.path().display(), %error, "unclean shutdown of the log directory; the next start will recover its logs");
             }
         }
     }
 }
 
-/// Copies in these directories that a former life did not finish.
+/// Returns the partial copies that a previous run left in these directories.
 fn interrupted_moves(dirs: &LogDirs) -> Vec<(Arc<LogDir>, PartitionDir)> {
     let mut interrupted = Vec::new();
     for dir in dirs.in_service() {
         match dir.futures() {
             Ok(futures) => interrupted.extend(futures.into_iter().map(|copy| (dir.clone(), copy))),
-            Err(error) => error!(%error, "moves to this directory that were interrupted do not go on"),
+            Err(error) => error!(%error, "cannot resume interrupted replica moves to this log directory"),
         }
     }
     interrupted
 }
 
-/// How many log directories are out of service, for all to see.
+/// Updates the metric of offline log directories.
 fn show_out_of_service(dirs: &LogDirs, node: &Node) {
     let count = i64::try_from(dirs.out_of_service().count()).unwrap_or(i64::MAX);
     node.metrics.offline_log_directories.set(count);
 }
 
-/// Has the replicas of these topics lead or follow, by several threads where they are many: a new leader writes that
-/// to the log.
+/// Makes the replicas of these topics leaders or followers. Uses several threads for many replicas, because
+/// each new leader writes its epoch to disk.
 fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let source = if from_memory { Source::Memory } else { Source::Store };
     let all = topics.iter().filter_map(|topic| Some((topic, hosted.topic(topic.id)?)));
@@ -494,7 +502,7 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let act = |part: &[(&Arc<Partition>, Option<&PartitionState>)]| {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
-            // What the control plane shows is older than what this broker has acted on (rule 13).
+            // The control plane's state is older than the one this broker has acted on (rule 13).
             None => replica.suspend(),
         });
     };

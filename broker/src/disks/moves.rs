@@ -1,6 +1,7 @@
-//! Replicas that move to another log directory of this broker while they serve (KIP-113): the log is copied, catches up,
-//! and takes the place of the old one, for which appends wait a moment. One replica moves at a time. A move that a stop of
-//! the broker interrupts goes on at the next start, with what was copied of it.
+//! Moves replicas between this broker's log directories while they serve (KIP-113).
+//!
+//! The log is copied until the copy has caught up, then swapped in, which briefly blocks appends. One replica
+//! moves at a time. A move interrupted by a shutdown resumes from its partial copy at the next start.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,15 +22,15 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
-/// So much is copied with one read, unless the rate is low.
+/// Bytes copied per read, unless the throttle is lower.
 const CHUNK: usize = 1 << 20;
-/// With no more than this left, appends wait for the rest.
+/// Lag in offsets below which the rest is copied with appends blocked.
 const ALMOST: i64 = 1000;
 
-/// Most partitions of which it is known where they are to be, before they are here.
+/// Maximum number of remembered directory preferences for partitions that are not hosted yet.
 const MOST_WISHES: usize = 1000;
 
-/// The moves that are asked for and not done.
+/// Queued and running moves.
 #[derive(Default)]
 pub struct Moves {
     state: Mutex<State>,
@@ -40,42 +41,43 @@ pub struct Moves {
 struct State {
     by_partition: HashMap<PartitionKey, Arc<Move>>,
     queue: VecDeque<Arc<Move>>,
-    /// Where partitions are to be that are not here yet; oldest first.
+    /// Preferred directories of partitions that are not hosted yet, oldest first.
     wishes: VecDeque<(PartitionKey, Arc<LogDir>)>,
-    /// Whether a thread works on the queue.
+    /// Whether a thread is processing the queue.
     busy: bool,
     stopped: bool,
 }
 
-/// One replica on its way.
+/// The move of one replica.
 pub struct Move {
     /// The replica.
     pub replica: Arc<Partition>,
-    /// Where it is to be.
+    /// Destination directory.
     pub to: Arc<LogDir>,
     from: Arc<LogDir>,
-    /// What a former life has copied.
+    /// Partial copy from a previous run.
     begun: Option<PartitionDir>,
     throttle: Arc<Throttle>,
     cancelled: AtomicBool,
-    /// The broker stops: what is copied is for its next life.
+    /// Set at shutdown, so that the partial copy is kept for the next run.
     stopped: AtomicBool,
     copied_bytes: AtomicI64,
     copied_end: AtomicI64,
 }
 
 impl Moves {
-    /// Nothing is on its way. `throttle`: how fast it is copied.
+    /// Creates an empty queue. `throttle` limits the copy rate.
     pub fn new(throttle: Arc<Throttle>) -> Moves {
         Moves { state: Mutex::default(), throttle }
     }
 
-    /// Asks for a move; one that is under way to elsewhere is given up. A replica that is there already stays.
+    /// Requests a move, and cancels any move of the replica to another directory. If `from` is `to`, the
+    /// replica stays.
     pub fn request(self: &Arc<Moves>, replica: &Arc<Partition>, from: Arc<LogDir>, to: Arc<LogDir>) {
         self.begin(replica, from, to, None);
     }
 
-    /// Goes on with a move that the last stop interrupted.
+    /// Resumes a move that the last shutdown interrupted.
     pub fn resume(
         self: &Arc<Moves>,
         replica: &Arc<Partition>,
@@ -83,7 +85,7 @@ impl Moves {
         to: Arc<LogDir>,
         begun: PartitionDir,
     ) {
-        info!(partition = replica.name(), to = %to.path().display(), "goes on moving to another log directory");
+        info!(partition = replica.name(), to = %to.path().display(), "resuming the move to another log directory");
         self.begin(replica, from, to, Some(begun));
     }
 
@@ -124,8 +126,8 @@ impl Moves {
         }
     }
 
-    /// Remembers where the log of a partition is to be made, until this broker stops: a reassignment tells of the
-    /// directory before the partition comes.
+    /// Remembers the preferred directory of a partition until shutdown. A reassignment names the directory
+    /// before the replica is assigned to this broker.
     pub fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
         let mut state = self.state.lock();
         state.wishes.retain(|(wished, _)| *wished != partition);
@@ -135,19 +137,19 @@ impl Moves {
         state.wishes.push_back((partition, to));
     }
 
-    /// Where the log of a partition that comes is to be made, if a client said; from now on it is where it is.
+    /// Removes and returns the preferred directory of a new partition, if a client set one.
     pub fn take_wish(&self, partition: PartitionKey) -> Option<Arc<LogDir>> {
         let mut state = self.state.lock();
         let at = state.wishes.iter().position(|(wished, _)| *wished == partition)?;
         state.wishes.remove(at).map(|(_, to)| to)
     }
 
-    /// Those under way, to show how far they are.
+    /// Returns all unfinished moves, for progress reports.
     pub fn all(&self) -> Vec<Arc<Move>> {
         self.state.lock().by_partition.values().cloned().collect()
     }
 
-    /// Leaves all as they are: the broker stops.
+    /// Stops all moves at shutdown, and keeps their partial copies.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -163,8 +165,10 @@ impl Moves {
             let (partition, to) = (one.replica.name(), one.to.path().display().to_string());
             match one.carry_out() {
                 Ok(true) => info!(partition, to, "moved to another log directory"),
-                Ok(false) => info!(partition, to, "the move was given up"),
-                Err(error) => error!(partition, to, %error, "not moved: it stays where it is; ask again"),
+                Ok(false) => info!(partition, to, "the move to another log directory was canceled"),
+                Err(error) => {
+                    error!(partition, to, %error, "cannot move the replica, so it stays in its log directory; request the move again")
+                }
             }
             one.pause_cleaning(false);
             let mut state = self.state.lock();
@@ -184,12 +188,12 @@ impl Moves {
 }
 
 impl Move {
-    /// Bytes of the copy.
+    /// Returns the size of the copy in bytes.
     pub fn copied_bytes(&self) -> i64 {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 
-    /// How many offsets the copy is behind.
+    /// Returns the copy's lag in offsets.
     pub fn lag(&self) -> i64 {
         let end = self.replica.reader().log_end_offset();
         end.saturating_sub(self.copied_end.load(Ordering::Relaxed)).max(0)
@@ -199,15 +203,15 @@ impl Move {
         self.cancelled.store(true, Ordering::Release);
     }
 
-    /// Until its place is taken, the log keeps what deletes records: the copy has those that went there before. What is
-    /// copied for the next life of this broker has them, too.
+    /// Pauses or resumes cleaning of the source log. It must keep its tombstones until the swap, because the
+    /// copy already has the records that they delete. That includes a partial copy kept for the next run.
     fn pause_cleaning(&self, paused: bool) {
         if paused || !self.stopped.load(Ordering::Acquire) {
             self.replica.with_log(|log| log.pause_cleaning(paused));
         }
     }
 
-    /// False where it was given up.
+    /// Performs the move. Returns false if it was canceled.
     fn carry_out(&self) -> Result<bool, StorageError> {
         if self.cancelled.load(Ordering::Acquire) || !self.replica.lies_in(&self.from) {
             return Ok(false);
@@ -227,22 +231,22 @@ impl Move {
         let garbage = old.delete();
         match self.to.finish_move(&tp, &self.from) {
             Ok(rest) => clear(garbage.and(rest)),
-            // The new log is in use, and the next start knows that it is the one that counts.
+            // The new log is in use, and the next start will recognize it as the current one.
             Err(error) => {
-                error!(partition = %tp, %error, "what is left of the old log stays until the next start")
+                error!(partition = %tp, %error, "cannot remove the old log after the move; retrying at the next start")
             }
         }
         Ok(true)
     }
 
-    /// The copy of a former life where that is of use, else a new one.
+    /// Returns the previous run's partial copy if it is usable, otherwise a new one.
     fn start_copy(&self, tp: &TopicPartition, config: Arc<LogConfig>) -> Result<Copy, StorageError> {
         if let Some(begun) = &self.begun {
             let opened = self.to.open_future(begun, config.clone(), clock::now_ms());
             match opened.and_then(|log| Copy::resumed(log, &self.replica.reader())) {
                 Ok(copy) => return Ok(copy),
                 Err(error) => {
-                    info!(partition = %tp, %error, "what was copied before the stop is of no use; copied anew");
+                    info!(partition = %tp, %error, "the partial copy from before the restart is unusable; starting over");
                     clear(Garbage::directory(begun.path.clone()));
                 }
             }
@@ -251,7 +255,7 @@ impl Move {
         Ok(Copy { log, truncations: None })
     }
 
-    /// Copies until next to nothing is missing, and has that on disk. False where it was given up.
+    /// Copies until the copy has nearly caught up, then flushes it. Returns false if the move was canceled.
     fn fill(&self, copy: &mut Copy) -> Result<bool, StorageError> {
         while self.wait() {
             let before = copy.log.size_in_bytes();
@@ -268,8 +272,9 @@ impl Move {
         Ok(false)
     }
 
-    /// Waits until the rate allows for more; false where the move is given up. One thread does nothing else. A pause lasts
-    /// for a second at most, so that another rate and the end are noticed.
+    /// Sleeps until the throttle allows more. Returns false if the move was canceled. Blocking is fine on
+    /// this dedicated thread. Each pause lasts at most 1 second, so that rate changes and cancellation are
+    /// noticed.
     fn wait(&self) -> bool {
         while !self.cancelled.load(Ordering::Acquire) {
             let pause = self.throttle.pause();
@@ -281,18 +286,19 @@ impl Move {
         false
     }
 
-    /// So much is copied at once.
+    /// Returns the number of bytes to copy per step.
     fn chunk(&self) -> usize {
         CHUNK.min(self.throttle.piece())
     }
 
-    /// Whether what is missing is little in bytes, too.
+    /// Returns whether less than one chunk remains to be copied.
     fn is_small(&self, copy: &Copy) -> bool {
         let left = self.replica.reader().size_in_bytes().saturating_sub(copy.log.size_in_bytes());
         usize::try_from(left).is_ok_and(|left| left < self.chunk())
     }
 
-    /// Copies the rest and changes places. The answer is the old log; none where the replica was closed meanwhile.
+    /// Copies the rest and swaps the logs. Returns the old log, or `None` if the replica was closed
+    /// meanwhile.
     fn swap(&self, mut copy: Copy, tp: &TopicPartition) -> Result<Option<Log>, StorageError> {
         self.replica.swap_log(|source| {
             let reader = source.reader();
@@ -309,17 +315,17 @@ impl Move {
     }
 }
 
-/// A log that becomes like another one.
+/// The destination log of a move.
 struct Copy {
     log: Log,
-    /// Truncations of the other log when the copy was begun; none before it is.
+    /// Truncation count of the source when copying started; `None` before that.
     truncations: Option<u64>,
 }
 
 impl Copy {
-    /// A copy that a stop interrupted, cut back to what it has in common with the log: by leader epochs, as a follower's
-    /// log is, for the log may have been cut and gone on otherwise since. With nothing in common it begins anew, and where
-    /// the log was cleaned since.
+    /// Resumes a partial copy. The source may have diverged since, so the copy is truncated to the common
+    /// prefix by leader epoch, as on a follower. It starts over if there is no common prefix or the source
+    /// was compacted.
     fn resumed(mut log: Log, source: &LogReader) -> Result<Copy, StorageError> {
         let truncations = source.truncations();
         while let Some(latest) = log.latest_epoch().filter(|_| !source.was_cleaned()) {
@@ -338,11 +344,11 @@ impl Copy {
         Ok(Copy { log, truncations: None })
     }
 
-    /// Copies about so many bytes, one batch at least; false if there is nothing more to copy now.
+    /// Copies about `chunk` bytes, and at least one batch. Returns false if the copy has caught up.
     fn step(&mut self, source: &LogReader, chunk: usize) -> Result<bool, StorageError> {
         let (start, truncations) = (source.log_start_offset(), source.truncations());
         if self.truncations != Some(truncations) || self.log.log_end_offset() < start {
-            // Cut meanwhile, or retention was faster than the copy: what is there is not to be trusted.
+            // The source was truncated, or retention overtook the copy. Start over.
             self.log.truncate_fully_and_start_at(start, clock::now_ms())?;
             self.truncations = Some(truncations);
         }
@@ -352,7 +358,7 @@ impl Copy {
         }
         let bytes = match source.read(at, chunk, end, true) {
             Ok(slice) => slice.bytes,
-            // Retention again.
+            // Retention advanced the log start offset during the read.
             Err(StorageError::OffsetOutOfRange { .. }) if source.log_start_offset() > start => {
                 return Ok(true);
             }
@@ -370,10 +376,10 @@ impl Copy {
     }
 }
 
-/// Removes files that are not needed.
+/// Removes obsolete files.
 fn clear(garbage: Garbage) {
     if let Err(error) = garbage.remove() {
-        error!(%error, "the next start removes it");
+        error!(%error, "cannot remove obsolete log files; retrying at the next start");
     }
 }
 
@@ -390,7 +396,7 @@ mod tests {
         Log::create(dir, None, LogConfig::default().into(), 0).unwrap()
     }
 
-    /// Appends so many batches of one record, as a leader of that epoch.
+    /// Appends `count` single-record batches in the given leader epoch.
     fn append(log: &mut Log, epoch: i32, count: usize) {
         for _ in 0..count {
             let mut builder = BatchBuilder::new(0);
@@ -400,7 +406,8 @@ mod tests {
         }
     }
 
-    /// How much of a copy with so many batches of these epochs is gone on from, and whether it is at all.
+    /// Resumes a copy that has these batch counts per epoch. Returns the end offset it kept, and whether it
+    /// was reused.
     fn resume(source: &Log, epochs: &[(i32, usize)]) -> (i64, bool) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");
@@ -462,7 +469,7 @@ mod tests {
         let mut copy = Copy { log: new(&folder.path().join("copy")), truncations: None };
         copy.step(&source.reader(), 1).unwrap();
         assert_eq!(copy.log.log_end_offset(), 1);
-        // The tombstone gets a time to go at, and goes.
+        // The first pass sets the tombstone's delete horizon, and the second removes it.
         let mut now_ms = 0;
         for _ in 0..2 {
             let task = source.clean_task(now_ms, source.log_end_offset()).unwrap();
@@ -474,6 +481,6 @@ mod tests {
         }
         let mut copy = Copy::resumed(copy.log, &source.reader()).unwrap();
         while copy.step(&source.reader(), CHUNK).unwrap() {}
-        assert_eq!(all(&copy.log), all(&source), "what was deleted is not back");
+        assert_eq!(all(&copy.log), all(&source), "deleted records must not reappear");
     }
 }

@@ -1,4 +1,4 @@
-//! Opens the logs of replicas, many side by side.
+//! Opens replica logs in parallel.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -12,18 +12,18 @@ use uuid::Uuid;
 
 use super::away::give_places;
 
-/// Logs are opened by so many threads at a time.
+/// Maximum number of threads that open logs.
 const OPENERS: usize = 8;
 
 /// A replica to open.
 pub struct Opening {
     /// Its topic.
     pub topic: Arc<Topic>,
-    /// Its number.
+    /// Partition index.
     pub index: i32,
-    /// The topic's settings.
+    /// The topic's configuration.
     pub config: Arc<TopicConfig>,
-    /// Where its log is or is to be; none where the broker's log says why not.
+    /// Its log directory, or `None` if placement failed, which has been logged.
     pub dir: Option<Arc<LogDir>>,
 }
 
@@ -31,29 +31,31 @@ pub struct Opening {
 pub struct Opener<'a> {
     /// This broker, and the generation of its logs.
     pub me: Member,
-    /// The leader epoch in which an earlier life led a partition last, as far as its log may not know.
+    /// Returns the last epoch in which a previous incarnation led the partition, which its log may not
+    /// record.
     pub led_before: &'a (dyn Fn(&PartitionKey) -> i32 + Sync),
-    /// Where logs may lie.
+    /// The log directories.
     pub dirs: &'a LogDirs,
-    /// Whether a topic may have logs there that are not open, under whatever name.
+    /// Returns whether a topic may have closed logs on disk, under any name.
     pub may_lie: &'a (dyn Fn(Uuid) -> bool + Sync),
-    /// Gives a replica of that topic its part in the bucket; with whether its log is new.
+    /// Attaches object storage to a replica. The flag says whether its log is new.
     pub give_bucket: &'a (dyn Fn(&Topic, Partition, bool) -> Partition + Sync),
 }
 
-/// What became of an opening.
+/// Result of opening a log.
 enum Opened {
-    /// It is open.
+    /// The replica is open.
     Open(Box<Partition>),
-    /// The log lies under another name, or is still to be made: another topic's is in its place, or none where it had one.
+    /// The partition's path is missing or holds another topic's log. The log must be found by topic ID, or
+    /// created.
     Elsewhere,
-    /// The broker's log says why not.
+    /// Opening failed, and the error has been logged.
     Failed,
 }
 
 impl Opener<'_> {
-    /// Opens each, and shows it among what is hosted: served, or failed. The answer is those whose topics were deleted and are
-    /// back.
+    /// Opens the replicas and records each in `hosted` as open or failed. Returns the replicas of restored
+    /// topics.
     pub fn open(&self, hosted: &mut Hosted, openings: Vec<Opening>) -> Vec<Arc<Partition>> {
         let opened = if openings.len() < OPENERS {
             openings.iter().map(|opening| self.open_one(opening)).collect()
@@ -71,13 +73,12 @@ impl Opener<'_> {
         returned
     }
 
-    /// Opens those of which the log is not where it was looked for. What has none gets a new one.
+    /// Looks up logs by topic ID and opens them. Creates those that are not found.
     fn find(&self, hosted: &Hosted, openings: Vec<Opening>) -> Vec<(Opening, Opened)> {
         let wanted: Vec<(TopicPartition, Uuid)> =
             openings.iter().map(|opening| (opening.partition(), opening.topic.id)).collect();
-        let found = give_places(self.dirs, hosted, &wanted).inspect_err(
-            |error| error!(%error, "logs cannot be looked for; it is tried again from time to time"),
-        );
+        let found = give_places(self.dirs, hosted, &wanted)
+            .inspect_err(|error| error!(%error, "cannot scan the log directories; will retry"));
         let Ok(found) = found else {
             return openings.into_iter().map(|opening| (opening, Opened::Failed)).collect();
         };
@@ -107,7 +108,7 @@ impl Opener<'_> {
                     (chunk.len(), scope.spawn(work))
                 })
                 .collect();
-            // A thread that panicked has opened nothing.
+            // If a thread panicked, treat all of its logs as failed.
             let nothing = |count| std::iter::repeat_with(|| Opened::Failed).take(count).collect();
             threads
                 .into_iter()
@@ -145,8 +146,8 @@ impl Opener<'_> {
             }
             Ok(None) => Opened::Elsewhere,
             Err(error) => {
-                error!(partition = %tp, %error, "cannot be opened; it is tried again from time to time");
-                // What the disk refuses here it refuses to others, too.
+                error!(partition = %tp, %error, "cannot open the log; will retry");
+                // A disk error here will affect the directory's other logs too.
                 dir.fail(&error);
                 Opened::Failed
             }
@@ -160,7 +161,7 @@ impl Opening {
     }
 }
 
-/// Shows what came of openings among what is hosted.
+/// Records the results in `hosted`, and returns the replicas of restored topics.
 fn show(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partition>> {
     let mut returned = Vec::new();
     let mut topics: HashMap<Uuid, HostedTopic> = HashMap::new();
@@ -186,7 +187,7 @@ fn show(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partit
     returned
 }
 
-/// Opens the log of a partition of the topic of that id, or makes one where it `is_new`. None: it is to be looked for.
+/// Opens a partition's log, or creates it if `is_new`. Returns `None` if it must be looked up by topic ID.
 fn open_log(
     dir: &LogDir,
     tp: &TopicPartition,
@@ -205,16 +206,30 @@ fn open_log(
         return Ok(None);
     }
     if log.topic_id().is_none() {
-        // A power cut took the file that names it.
+        // The file with the topic ID was lost in a power failure.
         log.set_topic_id(id)?;
     }
     restore_log_start(&mut log, dir.open_mode())?;
+    let (end, bytes, segments) = (report.log_end_offset, report.truncated_bytes, report.removed_segments);
+    let reason = report.reason.as_deref();
+    let files = report.set_aside.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     if report.below_recovery_point {
-        error!(partition = %tp, ?report, "DAMAGE: records that were on disk are unreadable and have been cut; look at the disk, and at what is set aside");
+        error!(
+            partition = %tp, log_end_offset = end, truncated_bytes = bytes, removed_segments = segments, reason,
+            set_aside = files,
+            "DAMAGE: flushed records were unreadable and have been truncated; check the disk and the files that were set aside"
+        );
     } else if !report.set_aside.is_empty() {
-        warn!(partition = %tp, ?report, "the log's end was unreadable and has been cut; it is set aside for a week");
+        warn!(
+            partition = %tp, log_end_offset = end, truncated_bytes = bytes, removed_segments = segments, reason,
+            set_aside = files,
+            "truncated the unreadable end of the log; the removed bytes are set aside for a week"
+        );
     } else if report.lost_bytes() {
-        warn!(partition = %tp, ?report, "the log's tail was torn and has been cut");
+        warn!(
+            partition = %tp, log_end_offset = end, truncated_bytes = bytes, removed_segments = segments, reason,
+            "truncated a torn write at the end of the log"
+        );
     }
     Ok(Some(log))
 }

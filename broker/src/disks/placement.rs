@@ -1,4 +1,4 @@
-//! Which log directory a partition's log is in, or is to be made in.
+//! Finds or chooses the log directory of a partition.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use milena_replicas::Hosted;
 use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{error, info};
 
-/// Directories whose logs differ by less count as equally full: then the number of partitions decides.
+/// Granularity in bytes for comparing directory sizes. Ties are broken by partition count.
 const UNIT: u64 = 64 << 20;
 
-/// The directories in service, and what is in them.
+/// The online log directories and their usage.
 pub struct Placement<'a> {
     dirs: &'a LogDirs,
     choices: Vec<Choice>,
@@ -24,7 +24,7 @@ struct Choice {
 }
 
 impl<'a> Placement<'a> {
-    /// Counts what is hosted; with one directory there is nothing to choose and nothing is counted.
+    /// Measures the usage of each directory, unless there is only one.
     pub fn new(dirs: &'a LogDirs, hosted: &Hosted) -> Placement<'a> {
         let new = |dir: &Arc<LogDir>| Choice { dir: dir.clone(), bytes: 0, partitions: 0 };
         let mut choices: Vec<Choice> = dirs.in_service().map(new).collect();
@@ -41,10 +41,10 @@ impl<'a> Placement<'a> {
         Placement { dirs, choices }
     }
 
-    /// The directory of a partition: the one that has its log, else the one that was wished for, else the emptiest.
+    /// Returns the directory that holds the partition's log, else the preferred one, else the emptiest.
     ///
     /// # Errors
-    /// Why it can be opened in none: it is in several, or its log is in a directory that is missing.
+    /// The log is in several directories, or in an unavailable one.
     pub fn place(
         &mut self,
         tp: &TopicPartition,
@@ -57,10 +57,9 @@ impl<'a> Placement<'a> {
         }
         match self.dirs.holding(tp).as_slice() {
             [] if self.dirs.has_unavailable_dirs() && promises(me, state) => {
-                Err("its log is in a log directory that is not there: bring the directory back, or delete the topic"
-                    .to_owned())
+                Err("its log directory is unavailable: restore the directory, or delete the topic".to_owned())
             }
-            [] => self.choose(wished).ok_or_else(|| "no log directory is in service".to_owned()),
+            [] => self.choose(wished).ok_or_else(|| "no log directory is online".to_owned()),
             [one] => Ok((*one).clone()),
             several => {
                 if let Some(moved) = finish_move(several, tp) {
@@ -73,8 +72,8 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// The one that was wished for while that is in service, else the one with the fewest bytes, then the fewest
-    /// partitions; those that are full come last.
+    /// Chooses the preferred directory if it is online, else the one with the fewest bytes, then the fewest
+    /// partitions. Full directories come last.
     fn choose(&mut self, wished: Option<&Arc<LogDir>>) -> Option<Arc<LogDir>> {
         let is_wished = |dir: &Arc<LogDir>| wished.is_some_and(|wished| Arc::ptr_eq(wished, dir));
         let fullness = |choice: &&mut Choice| {
@@ -86,7 +85,7 @@ impl<'a> Placement<'a> {
     }
 }
 
-/// Of a partition in two directories because a move between them was cut short: the one that it was moved to.
+/// Completes an interrupted move that left a partition in two directories, and returns the destination.
 fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogDir>> {
     let moved = holding.iter().find_map(|to| {
         let from = to.moved_from(tp).ok()??;
@@ -96,20 +95,20 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
     let ([_, _], Some((to, from))) = (holding, moved) else { return None };
     match to.finish_move(tp, from) {
         Ok(rest) => {
-            info!(partition = %tp, to = %to.path().display(), "a move that was cut short is finished");
+            info!(partition = %tp, to = %to.path().display(), "completed an interrupted move between log directories");
             remove_later(rest);
             Some(to.clone())
         }
         Err(error) => {
-            error!(partition = %tp, %error, "a move that was cut short cannot be finished");
+            error!(partition = %tp, %error, "cannot complete an interrupted move between log directories");
             None
         }
     }
 }
 
-/// Whether the state says that this broker has records: it is in sync or eligible, and not for being new. Directories of
-/// a broker share its generation, so the entry alone does not tell that the log is gone. A broker that has left ISR and ELR
-/// makes its log anew, as a follower.
+/// Returns whether this broker is expected to have records: it is in the ISR or ELR of a partition that is
+/// not new. A broker's directories share one generation, so the ISR entry alone does not reveal a lost log.
+/// After leaving the ISR and ELR, the broker re-creates the log as a follower.
 fn promises(me: i32, state: &PartitionState) -> bool {
     state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }
@@ -168,7 +167,7 @@ mod tests {
         drop(LogDirs::open(&paths(&folder), OWNER).unwrap());
         std::fs::remove_dir_all(folder.path().join("b")).unwrap();
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
-        assert!(dirs.has_unavailable_dirs(), "an empty directory is in the place of a lost one");
+        assert!(dirs.has_unavailable_dirs(), "an empty directory replaced the lost one");
         let tp = TopicPartition::new("sample", 0);
         let mut placement = Placement::new(&dirs, &Hosted::default());
         for (text, is_refused) in [

@@ -1,7 +1,7 @@
-//! Replicas that a move has taken from this broker: they stop, and their logs go (rules 12 and 14).
+//! Stops replicas that were reassigned to other brokers, so that their logs can be deleted (rules 12 and 14).
 //!
-//! The state that no longer names this broker is of a leader epoch above all in which it was a replica, and was seen
-//! after those: what is remembered on disk lets no older one through.
+//! The state that omits this broker has a higher leader epoch than any state that included it, and was seen
+//! later, because the states saved on disk filter out older ones.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,8 +10,8 @@ use milena_replicas::{Hosted, HostedTopic, Partition};
 use milena_replication::Source;
 use tracing::info;
 
-/// Takes out of `hosted` what `me` has of a topic and the topic's state gives to others; answers what was open, which
-/// neither leads nor follows any more. A partition whose state is not known stays.
+/// Removes from `hosted` the topic's replicas that are no longer assigned to `me`. Returns the open ones,
+/// which have stopped leading and following. A partition whose state is unknown is kept.
 pub fn take_out(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
     let Some(known) = hosted.topic(topic.id) else { return Vec::new() };
     let elsewhere = |index: &i32| topic.partition(*index).is_some_and(|state| !state.replicas.contains(&me));
@@ -32,7 +32,7 @@ pub fn take_out(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partitio
     left.offline.retain(|index, _| !elsewhere(index));
     hosted.put(topic.id, Arc::new(left));
     for replica in gone.values() {
-        info!(partition = %replica.name(), state = %replica.state(), "moved to other brokers");
+        info!(partition = %replica.name(), state = %replica.state(), "replica was reassigned to other brokers");
     }
     gone.into_values().collect()
 }

@@ -1,4 +1,5 @@
-//! Folders that ignore case have one place for the logs of `Orders` and `orders`. The log that is there keeps it.
+//! Handles name collisions on case-insensitive file systems, where `Orders` and `orders` share a path. The
+//! existing log wins.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,20 +8,20 @@ use tracing::error;
 
 use super::open::Opening;
 
-/// Takes the directory from each opening whose place is that of a topic in use, which `is_in_use` tells by its name. Logs of
-/// other topics are set aside, as they are for a topic of their very name.
+/// Clears `dir` of each replica whose path collides with the log of a topic for which `is_in_use` is true.
+/// Colliding logs of other topics are set aside, as for an exact name match.
 pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {
         return;
     }
-    // Where neither has a log yet, all brokers choose the same.
+    // If neither topic has a log yet, sorting makes all brokers pick the same one.
     openings.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));
     let wanted: Vec<TopicPartition> = openings.iter().map(Opening::partition).collect();
     let mut places = match taken_places(dirs, &wanted, is_in_use) {
         Ok(places) => places,
         Err(error) => {
-            error!(%error, "logs cannot be looked for; it is tried again from time to time");
+            error!(%error, "cannot scan the log directories; will retry");
             return openings.iter_mut().for_each(|opening| opening.dir = None);
         }
     };
@@ -29,7 +30,7 @@ pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn
         if let Some(holder) = holders.first().filter(|_| !holders.contains(&tp)) {
             error!(
                 partition = %tp, other = %holder,
-                "not served: the log directory ignores case, and another topic has that folder; delete one of the two topics"
+                "partition is not served: the log directory is case-insensitive, and another topic uses the same path; delete one of the two topics"
             );
             opening.dir = None;
         }
@@ -40,7 +41,7 @@ fn place_of(tp: &TopicPartition) -> String {
     tp.to_string().to_ascii_lowercase()
 }
 
-/// The logs that lie in the places of `wanted`, and stay there.
+/// Returns the logs of topics in use that occupy the paths of `wanted`, and sets the others aside.
 fn taken_places(
     dirs: &LogDirs,
     wanted: &[TopicPartition],

@@ -1,4 +1,4 @@
-//! The messages of each mechanism.
+//! The message exchange of each SASL mechanism.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use milena_crds::{credentials::UserCredentials, listeners::ServedListener};
 
 use super::{Logins, Mechanism};
 
-/// What is expected of the client.
+/// The next message expected from the client.
 pub enum Exchange {
     /// Name and password.
     Plain,
@@ -22,29 +22,29 @@ pub enum Exchange {
     ScramLast(Box<Challenged>),
     /// A token.
     Bearer,
-    /// That it has heard of the refusal of its token.
+    /// The acknowledgment that its token was rejected.
     BearerRefused(Denied),
 }
 
-/// What a message leads to.
+/// Result of handling a message.
 pub enum Step {
-    /// An answer, and another message.
+    /// Send this response and expect another message.
     Next(Exchange, Vec<u8>),
-    /// The end of the login, with the last answer.
+    /// Authentication succeeded. Send this final response.
     Done(Proven, Vec<u8>),
 }
 
-/// Who has logged in.
+/// An authenticated identity.
 #[derive(Clone, Debug)]
 pub struct Proven {
     /// The user.
     pub principal: Principal,
-    /// For how long that holds, where it ends by itself.
+    /// Remaining validity, if the credentials expire.
     pub lifetime: Option<Duration>,
 }
 
 impl Exchange {
-    /// The beginning of a mechanism.
+    /// Returns the initial state of a mechanism.
     pub fn begin(mechanism: Mechanism) -> Exchange {
         match mechanism {
             Mechanism::Plain => Exchange::Plain,
@@ -56,7 +56,7 @@ impl Exchange {
     /// Answers the client's message.
     ///
     /// # Errors
-    /// Why the client is not let in.
+    /// Authentication failed.
     pub async fn answer(
         self,
         logins: &Arc<Logins>,
@@ -102,7 +102,7 @@ impl Exchange {
     }
 }
 
-/// A client acts for nobody but the user whom its token names.
+/// Checks that the authorization ID, if any, is the token's principal.
 fn check_authorization_id(asked: Option<&str>, user: &str) -> Result<(), Denied> {
     match asked {
         Some(other) if other != user => Err(Denied::openly(format!(
@@ -113,12 +113,13 @@ fn check_authorization_id(asked: Option<&str>, user: &str) -> Result<(), Denied>
     }
 }
 
-/// What a user's passwords are checked against.
+/// Returns a user's stored SCRAM credentials.
 fn credentials(logins: &Logins, user: &str) -> Option<Arc<UserCredentials>> {
     logins.node.view().image.users.credentials.get(user).cloned()
 }
 
-/// Made of a secret that all brokers have and no client: what one user's password is checked against.
+/// Returns fake credentials for unknown users. They derive from one user's server key, which all brokers know
+/// and no client does.
 fn decoys(logins: &Logins) -> Decoys {
     let view = logins.node.view();
     let first = view.image.users.credentials.values().next();

@@ -1,4 +1,4 @@
-//! Logins over HTTP, for the schema registry: a client shows there what it would show to a Kafka listener.
+//! HTTP authentication for the schema registry, with the same credentials as the Kafka listeners.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,25 +13,25 @@ use super::{
     named_by_certificate,
 };
 
-/// What a client shows.
+/// The credentials that a client presents.
 pub struct Shown<'a> {
     /// Its connection, with its certificate.
     pub peer: &'a Peer,
-    /// The listener by whose authorities that certificate was checked.
+    /// The listener whose CAs verified that certificate.
     pub certified_by: Option<&'a ServedListener>,
-    /// Whether nobody else can read what it sends.
+    /// Whether the connection is encrypted or local.
     pub is_private: bool,
-    /// Its header `Authorization`.
+    /// The `Authorization` header.
     pub authorization: Option<&'a [u8]>,
 }
 
-/// A client that is let in.
+/// An authenticated client.
 pub struct Admitted<'a> {
-    /// The listener that would let it in.
+    /// The listener that accepts its credentials.
     pub listener: &'a ServedListener,
     /// The user.
     pub principal: Principal,
-    /// For how long that holds, where it ends by itself.
+    /// Remaining validity, if the credentials expire.
     pub lifetime: Option<Duration>,
 }
 
@@ -41,10 +41,11 @@ enum Secret {
 }
 
 impl Logins {
-    /// Lets a client in that one of these listeners would let in. Credentials that none of them takes are passed over.
+    /// Authenticates a client against these listeners. Credentials of a kind that none of them supports are
+    /// ignored.
     ///
     /// # Errors
-    /// Why not.
+    /// Authentication failed.
     pub async fn log_in_by_http<'a>(
         self: &Arc<Self>,
         listeners: &[&'a ServedListener],
@@ -74,12 +75,12 @@ impl Logins {
         match listeners.iter().find(|listener| listener.authentication.is_none()) {
             Some(listener) => Ok(Admitted { listener, principal: Principal::anonymous(), lifetime: None }),
             None => Err(Denied::openly(
-                "log in as at a Kafka listener: Basic for a password, Bearer for a token, or a client certificate",
+                "authenticate with your Kafka credentials: Basic for a password, Bearer for a token, or a client certificate",
             )),
         }
     }
 
-    /// None where the listener does not take that kind of secret.
+    /// Checks a password or token. Returns `None` if the listener does not support that kind.
     async fn check_secret(
         self: &Arc<Self>,
         listener: &ServedListener,
@@ -97,8 +98,8 @@ impl Logins {
         }
         if !is_private && !way.allow_plain_text {
             return Some(Err(Denied::openly(format!(
-                "HTTP sends passwords and tokens as they are: give listener {} tls: true and use https, or allowPlainText: \
-                 true where nobody else can read them",
+                "HTTP sends passwords and tokens unencrypted: set tls: true on listener {} and use https, or set allowPlainText: \
+                 true on a trusted network",
                 listener.name
             ))));
         }
@@ -108,7 +109,7 @@ impl Logins {
                 match Exchange::Plain.answer(self, listener, format!("\0{user}\0{password}").as_bytes()).await
                 {
                     Ok(Step::Done(proven, _)) => Ok(proven),
-                    Ok(Step::Next(..)) => Err(Denied::silently("the login has not ended")),
+                    Ok(Step::Next(..)) => Err(Denied::silently("authentication did not complete")),
                     Err(denied) => Err(denied),
                 }
             }
@@ -116,7 +117,8 @@ impl Logins {
     }
 }
 
-/// What the header may mean. A password that looks like a JWT may be one, for clients that know Basic alone.
+/// Parses the header. A password that looks like a JWT is also tried as a token, for clients that support
+/// only Basic.
 fn read_secrets(header: &[u8]) -> Vec<Secret> {
     let header = String::from_utf8_lossy(header);
     let (scheme, rest) = header.trim().split_once(' ').unwrap_or_default();

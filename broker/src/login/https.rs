@@ -1,4 +1,4 @@
-//! Documents of an issuer, over HTTPS.
+//! Fetches an OAuth issuer's documents over HTTPS.
 
 use std::time::Duration;
 
@@ -6,32 +6,33 @@ use http_body_util::Empty;
 use hyper::{Uri, body::Bytes, http::uri::InvalidUri};
 use milena_http::{Client, ClientConfig, error_chain, read_body};
 
-/// Longest document, in bytes.
+/// Maximum document size in bytes.
 const MAX_DOCUMENT: usize = 1 << 20;
-/// Connections that nobody uses are closed after so long: keys are asked for seldom.
+/// Idle connection timeout. It is short because keys are fetched rarely.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Reads documents of servers whose certificates are believed.
+/// An HTTPS client that verifies server certificates.
 pub struct Https(Client<Empty<Bytes>>);
 
 impl Https {
-    /// Believes these authorities, in PEM; without them those that this machine believes, or browsers where it has none.
+    /// Creates a client that trusts these CAs (PEM). The default is the system's roots, or the bundled web
+    /// roots if it has none.
     ///
     /// # Errors
-    /// There is no certificate in them.
+    /// The PEM contains no certificate.
     pub fn new(authorities: Option<&str>) -> Result<Https, String> {
         let config =
             ClientConfig { ca_pem: authorities, https_only: true, connect_timeout: None, idle_timeout: IDLE };
         config.build().map(Https).map_err(|error| format!("tlsTrustedCertificates: {error}"))
     }
 
-    /// The document at an address.
+    /// Fetches the document at a URL.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The request failed or returned an error status.
     pub async fn get(&self, place: &str) -> Result<Vec<u8>, String> {
         let uri: Uri = place.parse().map_err(|error: InvalidUri| error.to_string())?;
-        // What stands before an @ may be a password.
+        // Keep user info, which may include a password, out of error messages.
         let place = format!("{}{}", uri.host().unwrap_or_default(), uri.path());
         let answer = self.0.get(uri).await.map_err(|error| format!("{place}: {}", error_chain(&error)))?;
         let status = answer.status();
@@ -54,7 +55,7 @@ mod tests {
 
     use super::*;
 
-    /// As `openssl req -x509` makes a certificate: it says that it is an authority.
+    /// The certificate has the CA flag, like those from `openssl req -x509`.
     #[tokio::test]
     async fn an_issuer_may_be_trusted_by_its_own_certificate() {
         let key = KeyPair::generate().unwrap();

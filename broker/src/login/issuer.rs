@@ -1,4 +1,5 @@
-//! An issuer's keys: asked for when a token names one that is not known, and kept while the issuer is away.
+//! Caches an issuer's JWKS. It is fetched when a token names an unknown key, and kept while the issuer is
+//! unreachable.
 
 use std::{
     fs, io,
@@ -21,26 +22,26 @@ use tracing::{debug, warn};
 
 use super::https::Https;
 
-/// Keys are asked for no more often, whatever tokens name.
+/// Minimum interval between fetches, whatever keys tokens name.
 const BETWEEN_QUESTIONS: Duration = Duration::from_secs(10);
-/// Keys that are older are asked for again: one that the issuer has withdrawn is not to count for ever.
+/// Age at which keys are refreshed, so that a withdrawn key is not trusted forever.
 const FRESH: Duration = Duration::from_secs(900);
-/// A client that logs in waits for no longer.
+/// Maximum time that an authenticating client waits for a fetch.
 const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where OpenID Connect Discovery begins.
+/// Path of the OpenID Connect discovery document.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// Where the API server has its keys.
+/// Path of the API server's JWKS.
 const API_SERVER_KEYS: &str = "/openid/v1/jwks";
 
-/// Why nobody can say that an issuer has signed a token.
+/// Failure to verify a token's signature.
 #[derive(Debug, Error)]
 pub enum Unproven {
-    /// It has not.
-    #[error("the token is not taken: {0}")]
+    /// The signature is invalid.
+    #[error("the token is invalid: {0}")]
     Refused(TokenError),
-    /// It does not tell its keys.
-    #[error("the issuer's keys are not known: {0}")]
+    /// The issuer's keys could not be fetched.
+    #[error("cannot fetch the issuer's keys: {0}")]
     NoKeys(String),
 }
 
@@ -54,31 +55,31 @@ impl From<Unproven> for Denied {
 pub struct Issuer {
     source: Source,
     keys: ArcSwap<Jwks>,
-    /// When they were asked for last.
+    /// Time of the last fetch.
     asked: Mutex<Option<Instant>>,
 }
 
-/// Where an issuer has its keys.
+/// Source of an issuer's keys.
 enum Source {
-    /// The Kubernetes API server. The file has those that were seen last.
+    /// The Kubernetes API server. The file caches the last keys.
     ApiServer { client: ApiClient, file: PathBuf },
-    /// Where discovery leads to.
+    /// The URL from OpenID Connect discovery.
     Discovered { issuer: String, https: Https },
-    /// Where the listener says.
+    /// The listener's `jwksEndpointUri`.
     Given { keys: String, https: Https },
 }
 
 impl Issuer {
-    /// The API server, whose last keys may be in a file.
+    /// Creates the issuer for ServiceAccount tokens, starting with the keys cached in `file`.
     pub fn api_server(client: ApiClient, file: PathBuf) -> Issuer {
         let known = fs::read(&file).ok().and_then(|text| Jwks::parse(&text).ok()).unwrap_or_default();
         Issuer::new(Source::ApiServer { client, file }, known)
     }
 
-    /// Another one: where it is, where its keys are, and whose certificates it has.
+    /// Creates an OAuth issuer from its URL, its JWKS URL and the CAs to trust.
     ///
     /// # Errors
-    /// What the listener has to say.
+    /// The listener's configuration is invalid.
     pub fn other(
         issuer: Option<&str>,
         keys: Option<&str>,
@@ -107,7 +108,7 @@ impl Issuer {
     /// Checks that the issuer has signed a token.
     ///
     /// # Errors
-    /// It has not, or its keys are not known.
+    /// The signature is invalid, or the keys are unavailable.
     pub async fn verify(self: &Arc<Self>, token: &Jwt<'_>) -> Result<(), Unproven> {
         match self.keys.load().verify(token) {
             Err(TokenError::UnknownKey(_)) => {}
@@ -119,26 +120,26 @@ impl Issuer {
         self.ask(BETWEEN_QUESTIONS).await.map_err(Unproven::NoKeys)?;
         let keys = self.keys.load();
         if keys.is_empty() {
-            return Err(Unproven::NoKeys("it was asked a moment ago, and did not tell".to_owned()));
+            return Err(Unproven::NoKeys("the last attempt failed, and it is too early to retry".to_owned()));
         }
         keys.verify(token).map_err(Unproven::Refused)
     }
 
-    /// Asks for keys that are old, and has nobody wait for that.
+    /// Refreshes stale keys in the background.
     pub fn keep_fresh(self: &Arc<Self>) {
         let is_fresh = |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < FRESH);
-        // One that is being asked is asked for this, too.
+        // If the lock is held, a fetch is already in progress.
         if self.asked.try_lock().is_ok_and(|asked| !is_fresh(&asked)) {
             let issuer = self.clone();
             tokio::spawn(async move {
                 if let Err(error) = issuer.ask(FRESH).await {
-                    warn!(%error, "the issuer's keys that are known are gone by further");
+                    warn!(%error, "JWKS refresh failed; using cached keys");
                 }
             });
         }
     }
 
-    /// Asks for the keys, unless they were asked for within that time.
+    /// Fetches the keys, unless the last fetch was within `pause`.
     async fn ask(&self, pause: Duration) -> Result<(), String> {
         let mut asked = self.asked.lock().await;
         if asked.is_some_and(|asked| asked.elapsed() < pause) {
@@ -146,17 +147,18 @@ impl Issuer {
         }
         *asked = Some(Instant::now());
         let answer = timeout(ISSUER_KEYS_TIMEOUT, self.source.keys()).await;
-        let document = answer.unwrap_or_else(|_| Err(format!("no answer within {ISSUER_KEYS_TIMEOUT:?}")))?;
-        let keys = Jwks::parse(&document).map_err(|error| format!("no set of keys: {error}"))?;
+        let document =
+            answer.unwrap_or_else(|_| Err(format!("no response within {ISSUER_KEYS_TIMEOUT:?}")))?;
+        let keys = Jwks::parse(&document).map_err(|error| format!("invalid JWKS: {error}"))?;
         if keys.is_empty() {
-            return Err("none of the keys can be used".to_owned());
+            return Err("the JWKS has no usable key".to_owned());
         }
         self.keys.store(Arc::new(keys));
         if let Source::ApiServer { file, .. } = &self.source {
             let file = file.clone();
             let written = spawn_blocking(move || write(&file, &document)).await;
             if let Ok(Err(error)) = written {
-                debug!(%error, "the API server's keys are kept in memory alone");
+                debug!(%error, "cannot save the API server's keys; caching them in memory only");
             }
         }
         Ok(())
@@ -178,7 +180,7 @@ impl Source {
                 let found: Configuration = serde_json::from_slice(&https.get(&place).await?)
                     .map_err(|error| format!("{place}: {error}"))?;
                 if found.issuer != *issuer {
-                    return Err(format!("{place} speaks of the issuer {:?}", found.issuer));
+                    return Err(format!("{place} names a different issuer, {:?}", found.issuer));
                 }
                 check_https("jwks_uri", &found.jwks_uri)?;
                 https.get(&found.jwks_uri).await
@@ -187,7 +189,7 @@ impl Source {
     }
 }
 
-/// Whole or not at all.
+/// Replaces the file atomically.
 fn write(file: &Path, document: &[u8]) -> io::Result<()> {
     let new = file.with_extension("new");
     fs::write(&new, document)?;

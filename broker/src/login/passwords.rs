@@ -1,5 +1,5 @@
-//! Passwords that are sent as they are. To check one takes milliseconds of a processor: that is done aside, a few at a time,
-//! and what was right is remembered.
+//! Verifies plaintext passwords. A check costs milliseconds of CPU time, so checks run on blocking threads
+//! with limited concurrency, and successes are cached.
 
 use std::{collections::HashSet, sync::Arc, thread::available_parallelism};
 
@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use ring::hmac;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
-/// So many right passwords are remembered; then it begins anew.
+/// Maximum number of cached successes. The cache is cleared when it is full.
 const REMEMBERED: usize = 10_000;
 
 /// Checks passwords.
 pub struct Passwords {
-    /// Half of the processors: the others serve those who have logged in.
+    /// Limits checks to half of the CPUs, which leaves the rest for authenticated clients.
     at_a_time: Semaphore,
-    /// Known in this process alone.
+    /// Random per-process key for the cache entries.
     secret: hmac::Key,
     right: Mutex<HashSet<[u8; 32]>>,
 }
@@ -36,7 +36,7 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    /// Whether that is the user's password.
+    /// Returns whether the password is correct.
     pub async fn is_right(
         &self,
         credentials: Option<Arc<UserCredentials>>,
@@ -60,7 +60,8 @@ impl Passwords {
         is_right
     }
 
-    /// Stands for a password and what it is checked against: another one, or a change of the user's, has another mark.
+    /// Returns the cache key: an HMAC of the user, the password and the stored credentials, so a change to
+    /// any of them misses.
     fn mark(&self, credentials: &UserCredentials, login: &PlainLogin) -> [u8; 32] {
         let mut mark = hmac::Context::with_key(&self.secret);
         let stored = ScramMechanism::ALL.into_iter().filter_map(|mechanism| mechanism.of_user(credentials));

@@ -1,5 +1,6 @@
-//! ServiceAccounts: a token that the API server has signed is shown to it, which knows whether the account is still there. While
-//! it is away, or where this broker may not ask, the signature is enough.
+//! Validates ServiceAccount tokens. After the signature check, a TokenReview confirms that the account still
+//! exists. If the API server is unreachable or the broker may not create TokenReviews, the signature alone is
+//! accepted.
 
 use std::{
     path::PathBuf,
@@ -19,19 +20,19 @@ use tracing::{info, warn};
 
 use super::issuer::{Issuer, Unproven};
 
-/// Questions at a time: the API server has others to serve.
+/// Maximum number of concurrent TokenReviews, to protect the API server.
 const AT_A_TIME: usize = 16;
-/// A client that logs in waits for no longer.
+/// Maximum time that an authenticating client waits for a review.
 const TOKEN_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
-/// An API server that has not answered is asked again after so long.
+/// Time during which reviews are skipped after a failed request.
 const TOKEN_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// What the API server says of a token holds for so long: as long as a kubelet believes it.
+/// Cache lifetime of a successful review, as in the kubelet.
 const REVIEWED: Duration = Duration::from_secs(300);
-/// A refusal, and what the signature says while the API server is away, hold for so long.
+/// Cache lifetime of a rejection, or of a signature-only result.
 const PROVISIONAL: Duration = Duration::from_secs(10);
 
-/// How ServiceAccounts are called.
+/// Prefix of ServiceAccount usernames.
 const PREFIX: &str = "system:serviceaccount:";
 
 /// The API server, and its keys.
@@ -39,30 +40,30 @@ pub struct ApiServer {
     client: ApiClient,
     keys: Arc<Issuer>,
     at_a_time: Semaphore,
-    /// Until when it is not asked, because it did not answer.
+    /// Time until which reviews are skipped after a failed request.
     away: Mutex<Option<Instant>>,
 }
 
-/// Whose a token is, and for how long that is known.
+/// Result of validating a token.
 pub struct Checked {
-    /// The user, or why there is none.
+    /// The principal, or the reason for the rejection.
     pub outcome: Result<Principal, Denied>,
-    /// It need not be asked again for so long.
+    /// How long the result may be cached.
     pub holds: Duration,
 }
 
 impl ApiServer {
-    /// One whose keys are kept in that file.
+    /// Creates a validator that caches the API server's keys in `file`.
     pub fn new(client: ApiClient, file: PathBuf) -> ApiServer {
         let keys = Arc::new(Issuer::api_server(client.clone(), file));
         ApiServer { client, keys, at_a_time: Semaphore::new(AT_A_TIME), away: Mutex::default() }
     }
 
-    /// Whose token this is.
+    /// Validates a token.
     ///
     /// # Errors
-    /// The API server has not signed it. That costs the API server nothing, and is not worth to be remembered: strangers can make
-    /// as many as they like.
+    /// The signature is invalid. This result is not cached: it costs the API server nothing, and an attacker
+    /// can generate any number of such tokens.
     pub async fn check(
         &self,
         token: &str,
@@ -72,7 +73,7 @@ impl ApiServer {
     ) -> Result<Checked, Denied> {
         let signed = match self.keys.verify(jwt).await {
             Err(refused @ Unproven::Refused(_)) => return Err(refused.into()),
-            // A broker may have no right to the keys, and one to ask.
+            // A broker may lack permission to read the keys, and still be allowed to create TokenReviews.
             signed => signed,
         };
         Ok(match self.review(token, audience).await.map(|status| judge(status, audience)) {
@@ -85,9 +86,9 @@ impl ApiServer {
         })
     }
 
-    /// The API server's answer; none where it gives none.
+    /// Sends a TokenReview. Returns `None` if the API server is unavailable.
     async fn review(&self, token: &str, audience: &str) -> Option<TokenReviewStatus> {
-        // Not a part of the answer's time: the API server is not away because many log in at a time.
+        // Queue outside the timeout, so that a burst of clients is not mistaken for an outage.
         let _turn = self.at_a_time.acquire().await;
         if self.away.lock().is_some_and(|until| Instant::now() < until) {
             return None;
@@ -97,7 +98,7 @@ impl ApiServer {
         let review = TokenReview { spec, ..TokenReview::default() };
         let answer = timeout(TOKEN_REVIEW_TIMEOUT, self.client.review(&review))
             .await
-            .unwrap_or_else(|_| Err("no answer in time".to_owned()));
+            .unwrap_or_else(|_| Err("the request timed out".to_owned()));
         let (answer, error) = match answer {
             Ok(review) => (Some(review.status.unwrap_or_default()), None),
             Err(error) => (None, Some(error)),
@@ -105,9 +106,9 @@ impl ApiServer {
         let mut away = self.away.lock();
         match (&error, away.is_some()) {
             (Some(error), false) => {
-                warn!(%error, "the API server checks no tokens of ServiceAccounts: their signatures are gone by")
+                warn!(%error, "TokenReview failed; validating ServiceAccount tokens by signature only")
             }
-            (None, true) => info!("the API server checks tokens of ServiceAccounts again"),
+            (None, true) => info!("TokenReview is available again"),
             _ => {}
         }
         *away = error.map(|_| Instant::now() + TOKEN_REVIEW_RETRY_DELAY);
@@ -115,7 +116,7 @@ impl ApiServer {
     }
 }
 
-/// The user of whom the API server speaks.
+/// Returns the principal of a TokenReview result.
 fn judge(status: TokenReviewStatus, audience: &str) -> Result<Principal, Denied> {
     let is_meant = status.audiences.unwrap_or_default().iter().any(|meant| meant == audience);
     let UserInfo { username, groups, .. } = status.user.unwrap_or_default();
@@ -125,17 +126,17 @@ fn judge(status: TokenReviewStatus, audience: &str) -> Result<Principal, Denied>
         }
         _ => {
             let why =
-                status.error.unwrap_or_else(|| "it is no ServiceAccount's for this audience".to_owned());
-            Err(Denied::silently(format!("the API server does not take the token: {why}")))
+                status.error.unwrap_or_else(|| "not a ServiceAccount token for this audience".to_owned());
+            Err(Denied::silently(format!("the API server rejected the token: {why}")))
         }
     }
 }
 
-/// A ServiceAccount in the groups that Kubernetes has it in.
+/// Returns the principal of a ServiceAccount, with its standard Kubernetes groups.
 fn by_name(user: &str) -> Result<Principal, Denied> {
     let place = user.strip_prefix(PREFIX).and_then(|account| account.split_once(':'));
-    let (namespace, _) =
-        place.ok_or_else(|| Denied::silently(format!("the token's user {user:?} is no ServiceAccount")))?;
+    let (namespace, _) = place
+        .ok_or_else(|| Denied::silently(format!("the token's user {user:?} is not a ServiceAccount")))?;
     let groups = vec![
         "system:serviceaccounts".to_owned(),
         format!("system:serviceaccounts:{namespace}"),

@@ -1,5 +1,6 @@
-//! The small endpoint by which librdkafka gets on with settings alone: it wants to have its token from an OAuth server
-//! (RFC 7523), and gets back the one that it brings, once that is found valid.
+//! A minimal OAuth token endpoint (RFC 7523), so that librdkafka can use a token through configuration alone.
+//! librdkafka insists on getting its token from an OAuth server, so this endpoint validates the assertion and
+//! returns it as the access token.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,19 +20,19 @@ use tokio::{
 
 use super::{Logins, exchange::Proven};
 
-/// Where it is.
+/// Path of the endpoint.
 const PATH: &str = "/token";
-/// What is asked for.
+/// The only supported grant type.
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-/// Longest question, in bytes: a token in a form.
+/// Maximum size of the form body in bytes.
 const MAX_FORM: usize = 128 * 1024;
 const HTTP: ServerConfig =
     ServerConfig { max_head_bytes: 16 * 1024, keep_alive: false, ..ServerConfig::DEFAULT };
 
-/// Answers the questions of one connection.
+/// Serves one connection.
 ///
 /// # Errors
-/// What ended it.
+/// The HTTP connection failed.
 pub async fn serve(
     connection: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     logins: Arc<Logins>,
@@ -42,10 +43,10 @@ pub async fn serve(
 
 async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
     if request.uri().path() != PATH {
-        return refused(StatusCode::NOT_FOUND, "invalid_request", "tokens are at /token");
+        return refused(StatusCode::NOT_FOUND, "invalid_request", "the token endpoint is /token");
     }
     if request.method() != Method::POST {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "invalid_request", "POST is served here");
+        return refused(StatusCode::METHOD_NOT_ALLOWED, "invalid_request", "only POST is supported");
     }
     let Ok(form) = read_body(request.into_body(), MAX_FORM).await else {
         return refused(StatusCode::PAYLOAD_TOO_LARGE, "invalid_request", "the form is too long");
@@ -66,13 +67,13 @@ async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Res
             refused(
                 StatusCode::BAD_REQUEST,
                 "invalid_grant",
-                "the assertion is no valid token for this listener",
+                "the assertion is not a valid token for this listener",
             )
         }
     }
 }
 
-/// The token that a form brings, or the error code and why there is none.
+/// Returns the form's assertion, or an OAuth error code and description.
 fn asserted(form: &[u8]) -> Result<String, (&'static str, &'static str)> {
     let field = |name: &str| {
         let mut fields = form_urlencoded::parse(form);

@@ -1,4 +1,4 @@
-//! Tokens: what was found out of one is remembered for minutes, by its hash.
+//! Validates bearer tokens. Results for ServiceAccount tokens are cached by hash for a few minutes.
 
 use std::{
     collections::HashMap,
@@ -22,21 +22,21 @@ use super::{
     reviews::{ApiServer, Checked},
 };
 
-/// Tokens have to be made for this audience where a listener does not say.
+/// Default audience if the listener sets none.
 const AUDIENCE: &str = "milena";
 
-/// The API server's keys that were seen last. Apache Kafka passes over such a file.
+/// File that caches the API server's keys. Apache Kafka ignores it in a log directory.
 const KEYS: &str = "service-account-keys";
 
-/// So many tokens are remembered; then it begins anew.
+/// Maximum number of cached results.
 const REMEMBERED: usize = 20_000;
-/// So many issuers are known at a time.
+/// Maximum number of cached issuers.
 const ISSUERS: usize = 64;
 
 /// Tokens and their issuers.
 #[derive(Default)]
 pub struct Tokens {
-    /// Where ServiceAccounts are known; none without Kubernetes.
+    /// Validator for ServiceAccount tokens; unset in standalone mode.
     api_server: OnceLock<ApiServer>,
     known: Mutex<HashMap<Mark, Known>>,
     issuers: Mutex<HashMap<Described, Arc<Issuer>>>,
@@ -44,34 +44,34 @@ pub struct Tokens {
 
 type Mark = [u8; digest::SHA256_OUTPUT_LEN];
 
-/// What was found out of a token, and until when that holds.
+/// A cached validation result and its expiry.
 struct Known {
     outcome: Result<Principal, Denied>,
     until: Instant,
 }
 
-/// What a listener says of an issuer: which it is, where its keys are, and whose certificates it has.
+/// Cache key of an issuer: its URL, its JWKS URL and its CAs.
 type Described = [Option<String>; 3];
 
 impl Tokens {
-    /// Has tokens of ServiceAccounts checked by that API server. Its keys are kept in that folder.
+    /// Enables ServiceAccount tokens, validated by this API server. Its keys are cached in `folder`.
     pub fn ask(&self, client: ApiClient, folder: &Path) {
-        // Set once, where the broker starts.
+        // Set once, at startup.
         let _ = self.api_server.set(ApiServer::new(client, folder.join(KEYS)));
     }
 
-    /// Who has shown a token to a listener.
+    /// Validates a token presented on a listener.
     ///
     /// # Errors
-    /// Why it is not taken.
+    /// The token is rejected.
     pub async fn check(&self, listener: &ServedListener, token: &str) -> Result<Proven, Denied> {
         let way = listener.authentication.as_ref();
-        let way = way.ok_or_else(|| Denied::silently("the listener takes no tokens"))?;
+        let way = way.ok_or_else(|| Denied::silently("the listener does not accept tokens"))?;
         let token = Shown { text: token, jwt: Jwt::parse(token).map_err(not_taken)? };
         match way.kind {
             AuthenticationType::ServiceAccount => self.check_service_account(way, &token).await,
             AuthenticationType::OAuth => self.check_other(listener, way, &token).await,
-            _ => Err(Denied::silently("the listener takes no tokens")),
+            _ => Err(Denied::silently("the listener does not accept tokens")),
         }
     }
 
@@ -81,7 +81,7 @@ impl Tokens {
         token: &Shown<'_>,
     ) -> Result<Proven, Denied> {
         let audience = way.audience.as_deref().unwrap_or(AUDIENCE);
-        // Before anybody is asked: a token that is over, or made for others, costs the API server nothing.
+        // Check locally first, so that expired or misaddressed tokens cause no API server load.
         let expected = Expected { issuer: None, audience, takes_unaddressed: false, user_claim: "sub" };
         let identity = token.jwt.identity(expected, now()).map_err(not_taken)?;
         let mark = mark(audience, token.text);
@@ -90,7 +90,7 @@ impl Tokens {
             None => {
                 let api_server = self.api_server.get().ok_or_else(|| {
                     Denied::silently(
-                        "ServiceAccounts are known in Kubernetes alone; without it take type: oauth, with the API server's \
+                        "ServiceAccount tokens require Kubernetes; in standalone mode use type: oauth, with the API server's \
                          issuer as validIssuerUri",
                     )
                 })?;
@@ -112,7 +112,7 @@ impl Tokens {
         let expected = Expected {
             issuer: way.valid_issuer_uri.as_deref(),
             audience: way.audience.as_deref().unwrap_or(AUDIENCE),
-            // Some issuers name none, and such a token was made for nobody else.
+            // Some issuers set no audience, and such a token is not meant for another service.
             takes_unaddressed: way.audience.is_none(),
             user_claim: way.user_name_claim.as_deref().unwrap_or("sub"),
         };
@@ -122,7 +122,7 @@ impl Tokens {
         Ok(Proven { principal: Principal::user(identity.user), lifetime })
     }
 
-    /// The issuer of whom a listener speaks, with the keys that are known already.
+    /// Returns the listener's issuer, with its cached keys.
     fn issuer(&self, listener: &ServedListener, way: &ListenerAuthentication) -> Result<Arc<Issuer>, Denied> {
         let described: Described = [
             way.valid_issuer_uri.clone(),
@@ -153,7 +153,7 @@ impl Tokens {
         if known.len() >= REMEMBERED {
             let now = Instant::now();
             known.retain(|_, known| now < known.until);
-            // All are new: strangers bring as many as they like, and those who are known are asked for again.
+            // Nothing has expired. Clear the cache to bound its size; valid tokens are reviewed again.
             if known.len() >= REMEMBERED {
                 known.clear();
             }
@@ -162,27 +162,28 @@ impl Tokens {
     }
 }
 
-/// A token as it was sent, and as it was read.
+/// A token in raw and parsed form.
 struct Shown<'a> {
     text: &'a str,
     jwt: Jwt<'a>,
 }
 
 fn not_taken(error: TokenError) -> Denied {
-    Denied::silently(format!("the token is not taken: {error}"))
+    Denied::silently(format!("the token is invalid: {error}"))
 }
 
-/// Seconds since 1970.
+/// Returns the Unix time in seconds.
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 
-/// How long a token lasts; one that has just ended is taken because clocks differ, and lasts for a moment.
+/// Returns a token's remaining lifetime. It is at least 1 second, because clock skew allows just-expired
+/// tokens.
 fn left(identity: &Identity) -> Duration {
     Duration::from_secs(identity.expires.saturating_sub(now()).max(1))
 }
 
-/// Stands for a token, which is not kept.
+/// Returns the cache key for a token, so that the token itself is not stored.
 fn mark(audience: &str, token: &str) -> Mark {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(&audience.len().to_be_bytes());

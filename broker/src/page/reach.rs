@@ -1,5 +1,5 @@
-//! The way of the page to brokers with listeners of their own (`spec.listeners`): that by which people log in, else one for
-//! everybody.
+//! Chooses how the console connects when `spec.listeners` is set: through a listener that accepts the user's
+//! credentials, otherwise through one without authentication.
 
 use std::{
     io,
@@ -23,13 +23,13 @@ use milena_tls::{
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// The listener for a person with these credentials, or without any.
+/// Returns the listener for a user with these credentials, or for an anonymous user.
 pub fn choose<'a>(
     listeners: &'a [ServedListener],
     credentials: Option<&Credentials>,
 ) -> Result<&'a ServedListener, LogIn> {
     let fitting = listeners.iter().filter_map(|listener| Some((listener, sasl_for(listener, credentials?)?)));
-    // Secrets travel encrypted where they can, and SCRAM sends none.
+    // Prefer TLS, then SCRAM, which does not send the password.
     match fitting.max_by_key(|(listener, sasl)| (listener.tls.is_some(), matches!(sasl, Sasl::Scram { .. })))
     {
         Some((listener, _)) => Ok(listener),
@@ -38,7 +38,7 @@ pub fn choose<'a>(
     }
 }
 
-/// How the page logs in at a listener; none where the listener does not take such credentials.
+/// Returns the SASL configuration for a listener, or `None` if it does not accept this kind of credentials.
 pub fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<Sasl> {
     use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount};
     match (listener.authentication.as_ref()?.kind, credentials.clone()) {
@@ -51,7 +51,7 @@ pub fn sasl_for(listener: &ServedListener, credentials: &Credentials) -> Option<
     }
 }
 
-/// Which credentials these listeners take.
+/// Returns the kinds of credentials that these listeners accept.
 pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
     let take = |credentials| listeners.iter().any(|listener| sasl_for(listener, &credentials).is_some());
     LoginWays {
@@ -60,16 +60,17 @@ pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
     }
 }
 
-/// Connects with TLS to brokers that show the certificate which this one shows, too: all of a cluster have the same.
+/// Connects with TLS and pins this broker's own certificate, which all brokers of a cluster share.
 pub struct SameCluster {
-    /// It may stop while somebody looks.
+    /// Weak, because the broker may stop while a session is open.
     pub broker: Weak<Node>,
     /// Name of the listener.
     pub listener: String,
 }
 
 impl SameCluster {
-    /// By the certificate of now: it is renewed while people look. The schema registry shows that of any listener.
+    /// Pins the current certificate, which may be renewed during a session. The schema registry may present
+    /// any listener's.
     fn config(&self, is_registry: bool) -> io::Result<ClientConfig> {
         let broker = self.broker.upgrade().ok_or(io::ErrorKind::NotConnected)?;
         let wanted = broker.control.listeners(broker.id).borrow().clone();
@@ -105,7 +106,7 @@ impl Dial for SameCluster {
     }
 }
 
-/// Believes these certificates, whoever issued them, and has the other end prove that it has the key.
+/// Accepts exactly these certificates, whatever their issuer, and still verifies the handshake signature.
 #[derive(Debug)]
 struct Known {
     certificates: Vec<CertificateDer<'static>>,

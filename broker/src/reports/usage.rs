@@ -1,4 +1,4 @@
-//! How full this broker's disks are and how much traffic it has, for the operator's balance by load.
+//! Measures disk usage and traffic for the operator's load balancing.
 
 use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
@@ -8,13 +8,13 @@ use milena_node::node::{Geography, Node};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
 
-/// The figures as they are, and the traffic since the last call. Asks the file systems.
+/// Returns current sizes, and the traffic since the last call. Blocks on file system calls.
 pub fn measure(node: &Node) -> Response {
     let mut answer = Response { broker: node.id, epoch: node.epoch(), ..Response::default() };
     if !node.is_ready() {
         return answer;
     }
-    // Consumers that read in their own rack stay there, whichever broker leads.
+    // Rack-aware consumers read from their own rack, whichever broker leads.
     let readers_stay = node.config().replica_selector == ReplicaSelector::RackAware;
     let (now, view, geography) = (Instant::now(), node.view(), Arc::clone(&node.geography()));
     let is_elsewhere = |id: &i32| view.image.brokers.get(id).is_some_and(|one| one.rack != geography.own);
@@ -48,7 +48,7 @@ pub fn measure(node: &Node) -> Response {
     answer
 }
 
-/// The zone that more than half of what a leader was written comes from, if there is one.
+/// Returns the zone that produces more than half of a leader's inbound bytes, if any.
 fn origin(replica: &Partition, size: u64, rates: &TrafficRates, geography: &Geography) -> Option<Origin> {
     let by_zone = || geography.with_brokers.iter().zip(rates.produced_by_zone);
     let (zone, from_zone) = by_zone().find(|(_, rate)| *rate > rates.produced / 2 && replica.is_leader())?;
@@ -58,7 +58,7 @@ fn origin(replica: &Partition, size: u64, rates: &TrafficRates, geography: &Geog
     Some(Origin { topic, partition, size, zone: zone.to_string(), from_zone, from_here })
 }
 
-/// Each file system once, however many log directories lie in it; none where one cannot be asked.
+/// Returns the usage of each distinct file system, or `None` if one cannot be queried.
 fn file_systems(dirs: &LogDirs) -> Option<Vec<Disk>> {
     let (mut devices, mut disks) = (Vec::new(), Vec::new());
     for dir in dirs.in_service() {

@@ -1,5 +1,5 @@
-//! `milena-broker stop 1`: a command stops or starts one broker of a process that runs, over a socket in the data
-//! directory. So a failover can be watched on a laptop.
+//! The control socket in the data directory. Commands such as `milena-broker stop 1` use it to stop or start
+//! one broker of a running process, to try out failover locally.
 
 use std::{
     io::{Read as _, Write as _},
@@ -20,19 +20,19 @@ use crate::cli::Command;
 
 /// The socket's name in the data directory.
 const SOCKET: &str = "milena.sock";
-/// Longest order, in bytes.
+/// Maximum command length in bytes.
 const MAX_ORDER: u64 = 64;
-/// A client has so long to say what it wants.
+/// Time limit for receiving a command.
 const CONTROL_ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a process that runs is asked to do.
+/// A command for a running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Stop one broker in order.
+    /// Stop one broker cleanly.
     Stop(i32),
     /// Start it again.
     Start(i32),
-    /// Say which brokers run.
+    /// List the brokers.
     List,
 }
 
@@ -49,28 +49,30 @@ impl Order {
     }
 }
 
-/// An order, and where its answer goes: what was done, or why not.
+/// A command and the channel for its result.
 pub struct Request {
     pub order: Order,
     pub answer: oneshot::Sender<Result<String, String>>,
 }
 
-/// Takes orders for as long as the process lives. Without the socket all else works.
+/// Accepts commands for the life of the process. Failing to bind the socket is not fatal.
 pub fn orders(data_dir: &Path) -> mpsc::Receiver<Request> {
     let (sender, orders) = mpsc::channel(1);
     let path = data_dir.join(SOCKET);
-    // Left by a process that was killed; the lock of the directory says that there is no other.
+    // Remove a socket left by a killed process. The directory lock guarantees that no other process uses it.
     let _ = std::fs::remove_file(&path);
     match UnixListener::bind(&path) {
         Ok(listener) => {
             tokio::spawn(take_orders(listener, sender, Remove(path)));
         }
-        Err(error) => warn!(path = %path.display(), %error, "brokers cannot be stopped by command"),
+        Err(error) => {
+            warn!(path = %path.display(), %error, "cannot bind the control socket; the stop and start commands are unavailable")
+        }
     }
     orders
 }
 
-/// Removes the socket in the end.
+/// Removes the socket file when dropped.
 struct Remove(PathBuf);
 
 impl Drop for Remove {
@@ -84,11 +86,11 @@ async fn take_orders(listener: UnixListener, orders: mpsc::Sender<Request>, _rem
         match listener.accept().await {
             Ok((stream, _)) => {
                 if let Err(error) = serve(stream, &orders).await {
-                    debug!(%error, "an order was not taken");
+                    debug!(%error, "control command failed");
                 }
             }
             Err(error) => {
-                warn!(%error, "cannot take orders");
+                warn!(%error, "cannot accept a connection on the control socket");
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }
@@ -100,7 +102,7 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
     let mut line = String::new();
     timeout(CONTROL_ORDER_TIMEOUT, BufReader::new(read.take(MAX_ORDER)).read_line(&mut line)).await??;
     let said = match Order::parse(&line) {
-        None => Err("orders are: stop BROKER, start BROKER, brokers".to_owned()),
+        None => Err("unknown command; expected one of: stop BROKER, start BROKER, brokers".to_owned()),
         Some(order) => {
             let (answer, answered) = oneshot::channel();
             let _ = orders.send(Request { order, answer }).await;
@@ -114,10 +116,10 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
     write.write_all(text.as_bytes()).await
 }
 
-/// Gives an order to the process that runs on that data directory, and prints what it says.
+/// Sends a command to the process that runs on the data directory, and prints its output.
 ///
 /// # Errors
-/// No process runs there, or it has not done it.
+/// No process runs there, or the command failed.
 pub fn send_order(data_dir: &Path, command: &Command) -> Result<(), String> {
     let path = data_dir.join(SOCKET);
     let order = match command {
@@ -137,7 +139,7 @@ pub fn send_order(data_dir: &Path, command: &Command) -> Result<(), String> {
             Ok(())
         }
         Some((_, said)) => Err(said.trim_end().to_owned()),
-        None => Err("the process ended before it was done".to_owned()),
+        None => Err("the process exited before it completed the command".to_owned()),
     }
 }
 

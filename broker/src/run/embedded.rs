@@ -1,4 +1,4 @@
-//! One process with one broker or several, and no Kubernetes.
+//! Standalone mode: one process with one or more brokers and an embedded control plane.
 
 mod certificates;
 mod fleet;
@@ -45,13 +45,13 @@ use kafka_listeners::KafkaListeners;
 use listeners::Listeners;
 use mirrors::AppliedFile;
 
-/// A process whose brokers have begun to serve.
+/// Describes a process whose brokers have started serving.
 pub struct Serving {
-    /// Where the first one does.
+    /// Address of the first broker.
     pub address: SocketAddr,
-    /// Where the schema registry is, if it has found a port.
+    /// Address of the schema registry, if it has a port.
     pub schemas: Option<SocketAddr>,
-    /// What a newcomer wants to know first.
+    /// The startup banner.
     pub greeting: String,
 }
 
@@ -62,7 +62,7 @@ pub async fn run(cli: Cli) -> Result<(), String> {
     serve(cli, on_serving, signals.wait()).await
 }
 
-/// Runs until `stop` ends, which says why.
+/// Runs until `stop` completes with the reason for stopping.
 pub async fn serve(
     cli: Cli,
     on_serving: impl FnOnce(Serving),
@@ -78,7 +78,8 @@ pub async fn serve(
     let given = Values::new(given).map_err(|error| format!("--config: {error}"))?;
     let mut lowest = Listener::bind(cli.listen, "--listen").await?;
     cli.listen.set_port(lowest.address().port());
-    // The lock of the first broker's directory guards the objects, too. One that Kafka wrote has a number already.
+    // The lock on the first broker's directory also guards the metadata. A directory written by Kafka already
+    // has a node ID.
     let main_path = &main_dir(&cli)?.to_owned();
     let elsewhere = || cli.data_dir.iter().find_map(|dir| node_id(dir).ok().flatten());
     let (first_id, cluster_id) =
@@ -86,12 +87,12 @@ pub async fn serve(
     let first = open_dirs(&cli.data_dir, first_id, cluster_id)?;
     let main = first.at(main_path).ok_or_else(|| {
         let trouble = first.out_of_service().find(|(path, _)| *path == main_path).map(|(_, why)| why);
-        format!("{}; this log directory has the topics' objects", trouble.unwrap_or_default())
+        format!("{}; this log directory holds the cluster metadata", trouble.unwrap_or_default())
     })?;
     if first.has_missing_dirs() && !has_objects(main_path) {
         return Err(format!(
-            "the topics' objects are in a log directory that is missing; name all of them in --data-dir. If its disk is \
-             lost, make the folder {}: the topics that are left begin with default settings then",
+            "the log directory with the cluster metadata is missing; list all directories in --data-dir. If its disk is \
+             lost, create the directory {}: the remaining topics then start with the default configuration",
             main_path.join(OBJECTS).display()
         ));
     }
@@ -107,18 +108,18 @@ pub async fn serve(
     let ids = new_ids.of_brokers(first_id, brokers)?;
     embedded.set_broker_ids(&ids);
     check_racks(&cli, brokers)?;
-    // A file that is meant for Kubernetes must not make a laptop write to that cluster's bucket.
+    // A manifest written for Kubernetes must not make a standalone broker write to that cluster's bucket.
     if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
         warn!(
-            "spec.objectStorage, restoreFrom and copyOf are for Kubernetes: here --object-storage names the bucket"
+            "spec.objectStorage, restoreFrom and copyOf are ignored in standalone mode; use --object-storage instead"
         );
     }
     if let (None, Some(asked)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
         cli.zookeeper_listen = Some((cli.listen.ip(), asked.port).into());
     }
     if cli.zookeeper_listen.is_some() && embedded.cluster().spec.authorization.is_some() {
-        return Err("--zookeeper-listen, or spec.zookeeper, and spec.authorization of the KafkaCluster exclude each other: \
-                    tools that ask ZooKeeper do not say who they are"
+        return Err("--zookeeper-listen (or spec.zookeeper) cannot be combined with spec.authorization of the KafkaCluster: \
+                    ZooKeeper clients do not authenticate"
             .to_owned());
     }
     let values = settings(&cli, &embedded, &given)?;
@@ -149,9 +150,9 @@ pub async fn serve(
         }
         listening = served.start(&embedded)?;
     }
-    // A user who sees a broker serve may stop it: orders that come earlier wait.
+    // Bind before serving, so that a broker can be stopped as soon as it is seen. Earlier commands wait.
     let mut orders = control::orders(main_path);
-    // Before clients are served: metrics are there as soon as a broker is.
+    // Bind before serving clients, so that metrics are available as soon as a broker is.
     let http = listen_page(&cli).await?;
     let page = http.as_ref().map(Listener::address);
     let for_zookeeper = listen_zookeeper(&cli).await?;
@@ -186,7 +187,7 @@ pub async fn serve(
                 break Err(reason);
             },
             Some(request) = orders.recv() => {
-                // The command that asked may have been ended.
+                // The requesting process may have exited.
                 let _ = request.answer.send(fleet.carry_out(request.order).await);
             }
             () = embedded.until_due() => fleet.decide(),
@@ -197,8 +198,8 @@ pub async fn serve(
     outcome
 }
 
-/// Listens where it is said, else where people look first. There may be many brokers on a machine: that another one is there is
-/// no error.
+/// Binds the configured HTTP address, or else the default. A busy default port is not an error, because a
+/// machine may run several brokers.
 async fn listen_page(cli: &Cli) -> Result<Option<Listener>, String> {
     match listen_http(cli).await? {
         Some(listener) => Ok(Some(listener)),
@@ -206,11 +207,11 @@ async fn listen_page(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
-/// Topics of Apache Kafka, and which of them are new here.
+/// Data adopted from Apache Kafka, and the IDs of the newly adopted topics.
 type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 
-/// Takes over what Kafka left in the directories, and applies manifests: the cluster's before, which names it, topics'
-/// after, which may be about those that are taken over.
+/// Adopts Kafka's data in the directories and applies the manifests. The KafkaCluster goes first because it
+/// names the cluster; the others go last because they may refer to adopted topics.
 fn prepare_objects(embedded: &Embedded, dirs: &LogDirs, manifests: Vec<Manifest>) -> Result<Adopted, String> {
     let Some(adoption) = embedded.look_for_kafka(dirs)? else {
         return apply(embedded, &manifests).map(|()| None);
@@ -230,7 +231,7 @@ fn apply(embedded: &Embedded, manifests: &[Manifest]) -> Result<(), String> {
     Ok(())
 }
 
-/// Says what has changed. Whatever read the first lines may be gone by now.
+/// Prints a line to stdout. Errors are ignored, because the reader may have exited.
 fn tell(change: &str) {
     let _ = writeln!(io::stdout(), "{change}");
 }
@@ -245,10 +246,11 @@ fn read_manifests(cli: &Cli) -> Result<(Vec<AppliedFile>, Vec<Manifest>), String
     Ok((files, all))
 }
 
-/// The directory that has the objects: the first one, unless they are in another. Directories may be named in any order.
+/// Returns the data directory that holds the metadata, or else the first one. Directories may be listed in
+/// any order.
 pub fn main_dir(cli: &Cli) -> Result<&Path, String> {
     let mut dirs = cli.data_dir.iter().map(PathBuf::as_path);
-    let first = cli.data_dir.first().ok_or("--data-dir names no folder")?;
+    let first = cli.data_dir.first().ok_or("--data-dir names no directory")?;
     Ok(dirs.find(|dir| has_objects(dir)).unwrap_or(first))
 }
 
@@ -261,18 +263,22 @@ fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<A
     LogDirs::open(paths, owner).map(Arc::new).map_err(|error| error.to_string())
 }
 
-/// Folder of the objects: a name that Apache Kafka passes over, where another one would keep it from starting.
+/// Directory of the metadata. Apache Kafka ignores this name, while any other would keep it from starting.
 const OBJECTS: &str = "__cluster_metadata-1";
 
 fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Embedded, String> {
     let id = milena_storage::ids::decode(first.cluster_id()).ok_or_else(|| {
-        format!("{}: cluster.id {} is no id", data_dir.join("meta.properties").display(), first.cluster_id())
+        format!(
+            "{}: cluster.id {} is not a valid ID",
+            data_dir.join("meta.properties").display(),
+            first.cluster_id()
+        )
     })?;
     let files = ObjectFiles::open(data_dir.join(OBJECTS)).map_err(|error| error.to_string())?;
     Embedded::open(files, id).map_err(|error| error.to_string())
 }
 
-/// As many as --brokers says, else the KafkaCluster, else as many as have ids.
+/// Returns the broker count from `--brokers`, else from the KafkaCluster, else from the number of node IDs.
 fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Result<i32, String> {
     let wanted = embedded.cluster().spec.brokers;
     match cli.brokers.map(i32::from) {
@@ -298,14 +304,14 @@ fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
     }
 }
 
-/// What suits a laptop better than Kafka's defaults: there a group need not wait for members that start late.
+/// Defaults for standalone mode, where a group need not wait for members that start late.
 const LAPTOP: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
 
-/// Those of the KafkaCluster, with those of the command line on top.
+/// Returns the KafkaCluster's configuration, overridden by the command line.
 fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, String> {
     let mut laptop: Config =
         LAPTOP.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
-    // A page that other machines reach only reads, until a setting says otherwise.
+    // A console that other machines can reach is read-only by default.
     if cli.http_listen.is_none_or(|address| address.ip().is_loopback()) {
         laptop.insert("milena.page.changes".to_owned(), "true".into());
     }
@@ -336,8 +342,8 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
-        // A broker alone that was stopped in order leads on in the epochs that it had: no other led or followed
-        // meanwhile, and Kafka's next epochs, where the directory is shared with it, are above those.
+        // A single broker that shut down cleanly keeps its leader epochs: no other broker led or followed
+        // meanwhile, and if Kafka shares the directory, its next epochs are higher.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
         // A copy gets new epochs, so that its records can be told from the original's in the bucket (rule 20).
         let same_life = in_order
@@ -360,7 +366,7 @@ async fn start_all(
         _ => embedded.decide(),
     };
     if let Err(error) = decided {
-        warn!(%error, "going on with what was decided before; the next change tries again");
+        warn!(%error, "cannot update partition states; keeping the previous ones and retrying at the next change");
     }
     let mut running = Vec::new();
     for (broker, started, ports, internal) in starting {
@@ -369,7 +375,7 @@ async fn start_all(
     Ok(running)
 }
 
-/// By what the other brokers of this process know one, and where they reach it. One that is alone has no port for them.
+/// A broker's identity and internal listener. A single broker needs no listener.
 struct InternalPort {
     identity: Identity,
     listener: Option<Listener>,
@@ -390,7 +396,7 @@ impl InternalPort {
     }
 }
 
-/// A broker as clients and the others reach it.
+/// Returns the registration of a broker.
 fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option<Endpoint>) -> BrokerInfo {
     BrokerInfo {
         host: advertised_host(cli),
@@ -405,7 +411,8 @@ fn broker_info(cli: &Cli, number: i32, listener: &Listener, internal: Option<End
     }
 }
 
-/// A broker, and what it is started with: settings that all share, and those that a KafkaCluster has for it alone.
+/// Creates a broker and its startup configuration: the shared values plus the KafkaCluster's overrides for
+/// this broker.
 fn broker(
     id: i32,
     values: &Values,
@@ -423,7 +430,8 @@ fn broker(
     (Arc::new(broker), started)
 }
 
-/// A listener on all addresses tells each client the one that it reached; another one tells its own.
+/// Returns the host to advertise. `None`, for a wildcard address, advertises the address that each client
+/// connected to.
 fn advertised_host(cli: &Cli) -> Option<Arc<str>> {
     match cli.listen.ip() {
         ip if ip.is_unspecified() => None,

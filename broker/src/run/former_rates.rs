@@ -1,5 +1,5 @@
-//! Rates at which replicas that move are copied, as brokers kept them in a data directory before the cluster's objects had
-//! them: they go there.
+//! Migrates replication throttle rates from the file where earlier releases kept them to the cluster's broker
+//! configuration.
 
 use std::{
     fs, io,
@@ -13,12 +13,12 @@ use milena_node::node::Node;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-/// File in the first data directory, `name=value` a line.
+/// File in the first data directory, with one `name=value` per line.
 const FILE: &str = "dynamic-settings";
-/// Between two attempts.
+/// Delay between attempts.
 const FORMER_RATES_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// What such a file says; it counts until the cluster's objects have it.
+/// The rates in the file. They apply until they are migrated.
 #[derive(Default)]
 pub struct FormerRates {
     path: Option<PathBuf>,
@@ -26,14 +26,14 @@ pub struct FormerRates {
 }
 
 impl FormerRates {
-    /// Those in a data directory, if there are any.
+    /// Loads the rates from a data directory, if it has any.
     pub fn load(dir: &Path) -> FormerRates {
         let path = dir.join(FILE);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
-                    warn!(path = %path.display(), %error, "rates that were set before cannot be read");
+                    warn!(path = %path.display(), %error, "cannot read the throttle rates saved by an earlier release");
                 }
                 return FormerRates::default();
             }
@@ -47,13 +47,13 @@ impl FormerRates {
         FormerRates { path: Some(path), values }
     }
 
-    /// The rates.
+    /// Returns the rates.
     pub fn values(&self) -> Values {
         self.values.clone()
     }
 
-    /// Has the cluster's objects keep them, but for those that are set there already. Ends once that is done; never where
-    /// there is nothing to do.
+    /// Copies the rates that are not set yet to the cluster's configuration. Never completes if there is
+    /// nothing to migrate.
     pub async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {
@@ -63,14 +63,19 @@ impl FormerRates {
             let changes = missing.map(|(name, value)| (name.clone(), Some(value.to_string()))).collect();
             match node.control.alter_brokers(Some(node.id), changes).await {
                 Ok(()) => break,
-                Err(error) => warn!(%error, "rates that were set before stay in the data directory for now"),
+                Err(error) => {
+                    warn!(%error, "cannot migrate throttle rates from the data directory; retrying")
+                }
             }
             sleep(FORMER_RATES_RETRY_DELAY).await;
         }
         if let Err(error) = fs::remove_file(path) {
-            warn!(path = %path.display(), %error, "cannot be removed: its rates count again after the next start");
+            warn!(path = %path.display(), %error, "cannot remove the file; its throttle rates will apply again after a restart");
         }
-        info!(broker = node.id, "rates that were set before are kept with the cluster's objects now");
+        info!(
+            broker = node.id,
+            "migrated throttle rates from the data directory to the cluster's configuration"
+        );
         *self = FormerRates::default();
     }
 }

@@ -37,17 +37,17 @@ use crate::{
 };
 use readiness::CatchUp;
 
-/// This program's name to the API server.
+/// User agent for API server requests.
 const USER_AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
-/// A client that logs in waits for no longer.
+/// Maximum time that an authenticating client waits for the API server.
 const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Largest file of settings that is read, in bytes: a ConfigMap holds no more.
+/// Maximum size of the configuration file in bytes, which is the limit of a ConfigMap.
 const MAX_SETTINGS: u64 = 1024 * 1024;
 
-/// A pod that is deleted serves for so long yet. Meanwhile the operator has taken it out of its Services and every node has
-/// heard of that, so that a client that comes back to it is refused at once, and not left without an answer. One that
-/// is deleted by force has 2 s for all.
+/// Minimum time that a terminating pod keeps serving. It lets the operator remove the pod from its Services
+/// and every node learn of that, so that a reconnecting client is refused instead of hanging. A force-deleted
+/// pod has only 2 seconds in total.
 const LEAVING: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
@@ -57,7 +57,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let place = Place::from_args(&cli.kubernetes)?;
     let (file, given) = read_settings(&cli)?;
     let probes = Arc::new(Probes { services: service_names(&place), ..Probes::default() });
-    // The kubelet asks before the broker knows its cluster.
+    // Serve probes early, because the kubelet calls them before the broker has joined.
     serve_http(listen_http(&cli).await?, probes.clone());
     let api_server =
         Access::find().map_err(|error| format!("cannot find the Kubernetes API server: {error}"))?;
@@ -66,13 +66,13 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let began = tokio::select! {
         began = join_cluster(&cli, place, api_server.clone()) => began?,
         signal = signals.wait() => {
-            info!("{}: stopping, before the cluster was known", signal);
+            info!("{}: stopping before joining the cluster", signal);
             return Ok(());
         }
     };
     let (dirs, kubernetes) = began;
     let dir = dirs.opened().first().ok_or("no log directory is given")?;
-    // Not before: a client that connects now is answered as soon as the logs are open.
+    // Bind only now, so that a client that connects is answered as soon as the logs are open.
     let listener = Listener::bind(cli.listen, "--listen").await?;
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = listen_schemas(&cli).await?;
@@ -107,7 +107,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     tokio::select! {
         opened = milena_archive_io::open(&broker.node, &cli.archive, Some(claimant)) => opened?,
         signal = signals.wait() => {
-            info!("{signal}: stopping, before the cluster has begun from its origin");
+            info!("{signal}: stopping before the restore from object storage completed");
             kubernetes.release().await;
             return Ok(());
         }
@@ -133,7 +133,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         }
         reason = broker.node.failed() => Err(reason),
     };
-    // From here on this function alone says whether the broker is willing to lead.
+    // From here on, only this function decides whether the broker accepts leadership.
     willing.abort();
     let _ = willing.await;
     let left = outcome.is_ok().then(|| sleep(LEAVING));
@@ -152,8 +152,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     outcome
 }
 
-/// The operator's template says 0.0.0.0 in every cluster, whichever families its pods have. The ports of listeners and the
-/// internal one follow `cli.listen`.
+/// Listens on IPv4 and IPv6, because the operator's template says 0.0.0.0 whatever the pod's IP families. The
+/// other client listeners and the internal one follow `cli.listen`.
 fn listen_on_both_families(cli: &mut Cli) {
     let optional = [
         &mut cli.http_listen,
@@ -166,8 +166,8 @@ fn listen_on_both_families(cli: &mut Cli) {
     }
 }
 
-/// Opens the data directories and takes the broker's place in the cluster. Directories that were put back from a copy get
-/// another generation first: what this broker acknowledged since is not in them.
+/// Opens the data directories and registers with the cluster. Directories restored from a snapshot first get
+/// a new generation, because they lack records that this broker acknowledged after the snapshot.
 async fn join_cluster(
     cli: &Cli,
     place: Place,
@@ -184,7 +184,7 @@ async fn join_cluster(
             Ok(kubernetes) => return Ok((dirs, Arc::new(kubernetes))),
             Err(StartError::Outdated(snapshot)) => {
                 warn!(
-                    "{snapshot}. It is in sync nowhere until it has caught up, or its logs are found to be the longest"
+                    "{snapshot}. The broker stays out of every ISR until it catches up, or a recovery election finds that its log is the longest"
                 );
                 snapshot.renew_generation(&dirs).map_err(|error| error.to_string())?;
             }
@@ -193,13 +193,13 @@ async fn join_cluster(
     }
 }
 
-/// Where other brokers and the operator connect: no template of the operator's names that port.
+/// Returns the internal listener's address. The operator's pod templates do not set it.
 fn internal_address(cli: &Cli) -> SocketAddr {
     let usual = SocketAddr::new(cli.listen.ip(), names::INTERNAL_PORT);
     cli.kubernetes.internal_listen.unwrap_or(usual)
 }
 
-/// Those of the file that the operator wrote, and those of the command line.
+/// Returns the configuration from the operator's file and from the command line.
 fn read_settings(cli: &Cli) -> Result<(Values, Values), String> {
     let file = match &cli.kubernetes.config_file {
         Some(path) => read_file(path)?,
@@ -210,22 +210,28 @@ fn read_settings(cli: &Cli) -> Result<(Values, Values), String> {
     Ok((file, given))
 }
 
-/// One wrong setting must not keep a broker from its data: it is left out, and said.
+/// Reads the configuration file. Invalid entries are logged and skipped, so that they cannot keep the broker
+/// from starting.
 fn read_file(path: &Path) -> Result<Values, String> {
-    let failed = |error: std::io::Error| format!("cannot read the settings in {}: {error}", path.display());
+    let failed =
+        |error: std::io::Error| format!("cannot read the configuration file {}: {error}", path.display());
     let size = fs::metadata(path).map_err(failed)?.len();
     if size > MAX_SETTINGS {
-        return Err(format!("{} has {size} bytes; settings have at most {MAX_SETTINGS}", path.display()));
+        return Err(format!(
+            "{} has {size} bytes; the limit for a configuration file is {MAX_SETTINGS}",
+            path.display()
+        ));
     }
     let text = fs::read_to_string(path).map_err(failed)?;
     let (values, errors) = Values::lenient(&properties::parse(&text));
     for error in errors {
-        warn!(file = %path.display(), %error, "a setting is left out");
+        warn!(file = %path.display(), %error, "ignoring an invalid config entry");
     }
     Ok(values)
 }
 
-/// Shows how the registration stands.
+/// Tracks the registration: updates the broker epoch and the reachability metric, and fails the broker if its
+/// data is outdated.
 async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, dirs: Arc<LogDirs>) {
     let mut states = kubernetes.registration();
     loop {
@@ -235,7 +241,7 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
             broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(snapshot) = state.outdated {
-            // The API server was away when this broker started: the next start begins with another generation.
+            // The API server was down when this broker started. The next start uses a new generation.
             let noted =
                 block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));
@@ -247,7 +253,7 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
     }
 }
 
-/// Names of the Service by which people reach the page, as far as the cluster's resolver completes them.
+/// Returns the DNS names of the Service that leads to the web console.
 fn service_names(place: &Place) -> Vec<String> {
     let (service, namespace) = (names::bootstrap_service(&place.cluster), &place.namespace);
     let rests = [
@@ -259,10 +265,10 @@ fn service_names(place: &Place) -> Vec<String> {
     rests.into_iter().map(|rest| service.clone() + &rest).collect()
 }
 
-/// What the kubelet and Prometheus are told, also while there is no broker yet.
+/// State for probes and metrics, available before the broker exists.
 #[derive(Default)]
 struct Probes {
-    /// Names of the Services that lead here.
+    /// DNS names of the Service that routes to this pod.
     services: Vec<String>,
     broker: OnceLock<Arc<Broker>>,
     catch_up: CatchUp,
@@ -276,11 +282,11 @@ impl BrokerProcess for Probes {
             Some(broker)
                 if broker.node.object_storage.get().is_some_and(|storage| storage.is_restoring()) =>
             {
-                Some("restoring topics, rights and offsets".to_owned())
+                Some("restoring topics, ACLs and offsets".to_owned())
             }
             Some(broker) => {
                 let behind = self.catch_up.behind(&broker.node)?;
-                Some(format!("not in sync with {behind} partitions yet"))
+                Some(format!("{behind} partitions are not in sync yet"))
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Which settings are in force: those that a running broker takes are the cluster's of now, the others those that it was
-//! started with.
+//! Computes the effective broker configuration. Dynamic keys follow the cluster's current values; the others
+//! keep their startup values.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,24 +15,24 @@ use tracing::{info, warn};
 
 use super::former_rates::FormerRates;
 
-/// What a broker was started with, over which the cluster's settings are laid.
+/// A broker's startup configuration, which the cluster's dynamic configuration overrides.
 pub struct Started {
-    /// The KafkaCluster's as the operator wrote them: none where there is no operator.
+    /// The KafkaCluster's configuration as the operator wrote it. Empty in standalone mode.
     file: Values,
     given: Values,
     former: FormerRates,
-    /// Settings that wait for a restart, of which that was said.
+    /// Changed keys that need a restart and were already logged.
     waiting: BTreeSet<String>,
 }
 
 impl Started {
-    /// The settings in the file that the operator wrote, and those of the command line.
+    /// Combines the operator's file and the command line.
     pub fn new(file: Values, given: Values, former: FormerRates) -> Started {
         Started { file, given, former, waiting: BTreeSet::new() }
     }
 
-    /// The same, with what the KafkaCluster says now in the place of the file, where the API server shows it: whoever may write
-    /// ConfigMaps is not to say how brokers run.
+    /// Replaces the file's values with the KafkaCluster's if the API server is reachable, so that permission
+    /// to write ConfigMaps is not enough to configure brokers.
     #[must_use]
     pub fn in_cluster(self, image: &ClusterImage) -> Started {
         match image.from_memory || image.cluster_id.is_empty() {
@@ -41,11 +41,11 @@ impl Started {
         }
     }
 
-    /// The settings of that broker.
+    /// Returns the configuration layers of a broker.
     pub fn layers(&self, broker: i32, image: &ClusterImage) -> Layers {
         let former = self.former.values();
         if image.cluster_id.is_empty() {
-            // No cluster was ever seen: that says nothing about its settings.
+            // No metadata was loaded yet, so an empty cluster configuration means nothing.
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }
@@ -59,7 +59,7 @@ impl Started {
         }
     }
 
-    /// Settings that were changed in the KafkaCluster and wait for a restart; each is told once.
+    /// Returns the changed keys that need a restart. Each is returned only once.
     fn newly_waiting(&mut self, image: &ClusterImage) -> Vec<String> {
         if image.cluster_id.is_empty() {
             return Vec::new();
@@ -72,7 +72,7 @@ impl Started {
         new
     }
 
-    /// Puts the cluster's settings in force as they change, until the stop.
+    /// Applies configuration changes until shutdown.
     pub async fn apply_changes(mut self, node: Arc<Node>, mut stop: watch::Receiver<bool>) {
         let mut images = node.control.image();
         loop {
@@ -80,12 +80,12 @@ impl Started {
             for name in self.newly_waiting(&image) {
                 info!(
                     setting = name,
-                    "changed in the KafkaCluster; takes effect when the operator restarts this broker"
+                    "config changed in the KafkaCluster; it takes effect when the operator restarts this broker"
                 );
             }
             let layers = self.layers(node.id, &image);
             if layers != *node.config().layers {
-                info!(broker = node.id, "changed settings are in force");
+                info!(broker = node.id, "applied configuration changes");
                 node.set_config(Arc::new(BrokerConfig::layered(layers)));
             }
             let settings = image.settings.clone();
@@ -109,11 +109,11 @@ fn only(config: &Config, wanted: impl Fn(&str) -> bool) -> Config {
         .collect()
 }
 
-/// One wrong setting takes no other with it.
+/// Returns the valid entries, and logs the invalid ones.
 fn checked(config: &Config) -> Values {
     let (values, errors) = Values::lenient(config);
     for error in errors {
-        warn!(%error, "a setting of the KafkaCluster is left out");
+        warn!(%error, "ignoring an invalid config entry of the KafkaCluster");
     }
     values
 }
@@ -124,7 +124,7 @@ fn checked_groups(groups: &BTreeMap<String, Config>) -> BTreeMap<String, Config>
         config.retain(|name, value| {
             let checked = check_group(name, value.as_str());
             if let Err(error) = &checked {
-                warn!(group = shown(group), %error, "a setting of the KafkaCluster is left out");
+                warn!(group = shown(group), %error, "ignoring an invalid group config entry of the KafkaCluster");
             }
             checked.is_ok()
         });
@@ -136,7 +136,7 @@ fn is_dynamic(name: &str) -> bool {
     broker_setting(name).is_some_and(|setting| setting.update != Update::Restart)
 }
 
-/// What has no effect needs no restart either.
+/// Returns whether changing the key needs a restart. Keys without effect do not.
 fn needs_restart(name: &str) -> bool {
     broker_setting(name).is_some_and(|setting| {
         setting.update == Update::Restart && !matches!(setting.effect, Effect::None(_))

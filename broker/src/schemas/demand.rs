@@ -1,4 +1,4 @@
-//! Topics that demand schemas. Only the id is checked, as Confluent's broker does: the payload is not decoded.
+//! Broker-side schema validation. As in Confluent's broker, only the schema ID is checked, not the payload.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -13,30 +13,31 @@ use tokio::time::timeout;
 
 use super::Schemas;
 
-/// So long after a look at the registry, a schema that was deleted at another broker may still be taken.
+/// Milliseconds for which a snapshot is trusted. A schema deleted through another broker may be accepted for
+/// this long.
 const TRUST_MS: i64 = 1000;
-/// How long a producer waits for that look.
+/// Maximum time that a producer waits for a refresh.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
-/// What the records of a batch may decompress to.
+/// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 100 << 20;
-/// So many schemas of a batch are remembered, so that each is looked up once.
+/// Maximum number of lookups cached per batch.
 const REMEMBERED: usize = 64;
 
-/// How new the snapshot is for a request.
+/// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// Nobody has looked at the topic for it. Where that would help, its batch is diverted.
+    /// Not refreshed for this request. The batch is diverted to a refresh if that could help.
     Unchecked,
-    /// It has all that was registered before the request came.
+    /// Includes everything registered before the request arrived.
     Current,
     /// The topic could not be read.
     Old,
 }
 
 impl Schemas {
-    /// Reads what is new in the registry for a producer whose batch was diverted.
+    /// Refreshes the snapshot for a diverted batch.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Before the look: other producers do not wait, too, while the leader is slow.
+        // Extend the trust first, so that other producers do not also wait for a slow leader.
         self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
         match timeout(LOOK_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
@@ -45,10 +46,11 @@ impl Schemas {
     }
 }
 
-/// Refuses a batch with a key or a value whose subject does not know its schema. Null is always taken.
+/// Rejects a batch if the schema of a key or value is not registered under its subject. Null is always
+/// accepted.
 ///
 /// # Errors
-/// INVALID_RECORD; or that the registry has to be read first, or cannot be.
+/// INVALID_RECORD, or an error that the registry must be refreshed first or cannot be read.
 pub fn check_records(
     node: &Node,
     replica: &Partition,
@@ -94,7 +96,7 @@ pub fn check_records(
     match freshness {
         Freshness::Unchecked if may_be_new => Err(PartitionError::diverted(index)),
         Freshness::Old if may_be_new => {
-            let message = "the topic demands schemas, and the topic _schemas cannot be read now";
+            let message = "cannot validate schemas: the topic _schemas is unavailable";
             Err(PartitionError::new(index, ResponseError::NotEnoughReplicas, message))
         }
         _ if refused.named().is_empty() => Ok(()),
@@ -104,7 +106,7 @@ pub fn check_records(
 
 fn schema_id(record: &Record<'_>, is_key: bool, bytes: &[u8]) -> Option<SchemaId> {
     let name = if is_key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
-    // Deserialisers go by the last such header, and by the prefix only without one.
+    // Deserializers use the last such header, and the payload prefix only if there is none.
     let header = record.headers.filter(|header| header.key == name.as_bytes()).last();
     let named = header.and_then(|header| header.value).unwrap_or(bytes);
     let by_id = wire::split(named).map(|(id, _)| SchemaId::Id(id));

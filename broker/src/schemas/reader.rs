@@ -1,5 +1,5 @@
-//! Reads `_schemas` up to its committed end before each answer, so that a client finds at any broker what another one
-//! has acknowledged.
+//! Reads `_schemas` up to its high watermark before each response, so that every broker sees the writes that
+//! any broker has acknowledged.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -12,19 +12,19 @@ use tracing::warn;
 
 use super::{SchemaSnapshot, Schemas, source::Source, unavailable};
 
-/// What a batch may decompress to.
+/// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
-/// More bytes take so long to apply that other threads see to the network meanwhile.
+/// Read size in bytes above which applying the records moves off the network threads.
 const LONG_READ: usize = 64 * 1024;
 
-/// What the one task has that reads at a time. One that is dropped half way has lost nothing.
+/// State of the one task that reads at a time. Canceling a read loses nothing.
 #[derive(Default)]
 pub struct Reader {
-    /// As far as it has come. Others see it once it has reached the end.
+    /// The snapshot being built. It is published once it reaches the end.
     read: SchemaSnapshot,
-    /// When it read last, by the steady clock.
+    /// Time of the last read, by the monotonic clock.
     read_at_ms: i64,
-    /// The number of the last look that has ended, and what came of it.
+    /// Sequence number and result of the last completed read.
     last: Option<(u64, Result<Arc<SchemaSnapshot>, Error>)>,
 }
 
@@ -33,13 +33,13 @@ fn is_from(snapshot: &SchemaSnapshot, source: &Source) -> bool {
 }
 
 impl Schemas {
-    /// The registry with all that was committed when this was called.
+    /// Returns a snapshot with everything committed before this call.
     pub(super) async fn catch_up(&self) -> Result<Arc<SchemaSnapshot>, Error> {
         if Source::find(&self.node)?.is_none() {
             // Another broker may just have created the topic for the first schema.
             self.node.catch_up(Scope::Topics).await.map_err(|refusal| unavailable(refusal.message))?;
         }
-        // The leader sees without a lock that nothing is new.
+        // Fast path: the leader can tell without locking that nothing is new.
         if let Some(source) = Source::find(&self.node)?.filter(|source| source.replica.is_some())
             && let Some(known) =
                 self.node.schemas.snapshot.load_full().filter(|known| is_from(known, &source))
@@ -49,7 +49,7 @@ impl Schemas {
         }
         let before = self.looks.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
-        // A look that began after this call serves all that waited for it.
+        // A read that started after this call is fresh enough to share.
         if let Some((_, found)) = reader.last.as_ref().filter(|(number, _)| *number > before) {
             return found.clone();
         }
@@ -73,11 +73,12 @@ impl Schemas {
             return Ok(());
         }
         let log = TopicConfig::resolve(&self.node.config(), &source.topic.config).log;
-        // Another leader may have another log (an unclean election), and compaction may have dropped a tombstone since.
+        // Start over if the leader changed (an unclean election may replace the log), or if compaction may
+        // have removed an unread tombstone.
         let may_miss_tombstones = steady_ms() - reader.read_at_ms > (log.delete_retention_ms / 2).max(1000);
         if !is_from(&reader.read, &source) || reader.read.end > end || may_miss_tombstones {
             if log.cleanup_delete && reader.read.topic != source.topic.id {
-                warn!("retention deletes schemas: set cleanup.policy=compact on the topic {TOPIC}");
+                warn!("retention will delete schemas: set cleanup.policy=compact on the topic {TOPIC}");
             }
             reader.read = SchemaSnapshot {
                 topic: source.topic.id,
@@ -103,7 +104,7 @@ impl Schemas {
 fn apply_batches(snapshot: &mut SchemaSnapshot, batches: &[u8]) -> Result<(), RecordsError> {
     for batch in Batches::new(batches) {
         let batch = match batch {
-            // An answer may end within a batch.
+            // A response may end with a partial batch.
             Err(RecordsError::Incomplete { .. }) => break,
             batch => batch?,
         };
@@ -112,7 +113,12 @@ fn apply_batches(snapshot: &mut SchemaSnapshot, batches: &[u8]) -> Result<(), Re
                 let record = record?;
                 let Some(key) = record.key.filter(|_| record.offset >= snapshot.end) else { continue };
                 if let Err(error) = snapshot.registry.apply(key, record.value, record.timestamp) {
-                    warn!(topic = TOPIC, offset = record.offset, error, "a record is left out");
+                    warn!(
+                        topic = TOPIC,
+                        offset = record.offset,
+                        error,
+                        "skipping an invalid schema registry record"
+                    );
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Rights on subjects are those on their topics.
+//! Authorizes registry requests. A subject uses the ACLs of its topic.
 
 use std::cell::RefCell;
 
@@ -8,12 +8,12 @@ use milena_registry::{Access, Method, Outcome, Request, Rights, topic_of};
 
 use super::parsing_turn;
 
-/// A request needs more rights the further it comes. So often the API server is asked for them.
+/// Maximum number of evaluation rounds. Each may reveal more permissions to look up at the API server.
 const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);
 
-/// What `answer` comes to with the rights of that client; without one, with all.
+/// Evaluates `answer` with the requester's permissions, or with all permissions if there is no requester.
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
@@ -43,7 +43,7 @@ pub async fn decide(
         round += 1;
         if denied.is_empty() || round == MAX_ROUNDS {
             if let Some((operation, kind, name)) = last.filter(|_| outcome.reply.status == 403) {
-                // For the audit log.
+                // Repeat the check, so that the denial reaches the audit log.
                 rights.allow(operation, kind, &name);
             }
             return outcome;
@@ -70,7 +70,7 @@ fn need(access: Access, subject: Option<&str>) -> (AclOperation, AclResourceType
     (operation, AclResourceType::Topic, topic_of(subject))
 }
 
-/// Tells in the audit log that a client has changed the registry.
+/// Writes a registry change to the audit log.
 pub fn audit_change(node: &Node, requester: &Requester, method: Method, target: &str) {
     let operation = match method {
         Method::Delete => AclOperation::Delete,

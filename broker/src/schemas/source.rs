@@ -1,4 +1,4 @@
-//! The leader of `_schemas`: a replica here, or another broker, which is asked as a consumer would ask it.
+//! Reads from the leader of `_schemas`: the local replica, or another broker through consumer requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use super::unavailable;
 
 /// How long the leader may take to answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes that are read at a time.
+/// Bytes per read.
 const READ_BYTES: i32 = 1024 * 1024;
 /// Versions of the two APIs that brokers of every release serve, and that have leader epochs.
 const LIST_OFFSETS_VERSION: i16 = 5;
@@ -30,17 +30,17 @@ const FETCH_VERSION: i16 = 11;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// The leader in one epoch. It refuses everything once another epoch has begun.
+/// The leader in one epoch. All reads fail once a newer epoch has started.
 pub struct Source {
     pub topic: Arc<Topic>,
     pub leader: i32,
     pub leader_epoch: i32,
-    /// The replica, where this broker leads.
+    /// The local replica, if this broker is the leader.
     pub replica: Option<Arc<Partition>>,
 }
 
 impl Source {
-    /// As this broker sees it now; none while there is no topic.
+    /// Returns the current leader, or `None` if the topic does not exist.
     pub fn find(node: &Node) -> Result<Option<Source>, Error> {
         if !node.is_ready() || node.object_storage.get().is_some_and(|storage| storage.is_restoring()) {
             return Err(unavailable("the broker is starting"));
@@ -49,7 +49,7 @@ impl Source {
         let Some(topic) = view.image.topic(TOPIC) else { return Ok(None) };
         if topic.partition_count() > 1 {
             let message = format!(
-                "The topic {TOPIC} has {} partitions, and a registry needs one: delete it, or copy it anew",
+                "The topic {TOPIC} has {} partitions, but the registry needs exactly one: delete it, or copy it again",
                 topic.partition_count()
             );
             return Err(Error::new(500, message));
@@ -60,7 +60,7 @@ impl Source {
         Ok(Some(Source { topic: topic.clone(), leader, leader_epoch, replica }))
     }
 
-    /// Below which offset records are committed. A new leader says so only once it knows (rule 4).
+    /// Returns the high watermark. A new leader fails this until it knows the value (rule 4).
     pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
         let Some(replica) = &self.replica else { return self.ask_offset(peers, LATEST).await };
         let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;
@@ -68,7 +68,7 @@ impl Source {
         Ok(end.offset)
     }
 
-    /// The first offset of the log.
+    /// Returns the log start offset.
     pub async fn start(&self, peers: &Peers) -> Result<i64, Error> {
         match &self.replica {
             Some(replica) => Ok(replica.earliest_offset().map_err(unavailable)?.offset),
@@ -76,7 +76,7 @@ impl Source {
         }
     }
 
-    /// Committed batches, from the one that holds the offset on.
+    /// Reads committed batches, starting with the one that contains `offset`.
     pub async fn read(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
         let Some(replica) = &self.replica else { return self.ask_records(peers, offset).await };
         let (leader_epoch, reach) = (self.leader_epoch, Reach::HighWatermark);
@@ -95,7 +95,7 @@ impl Source {
         let answer = peers.ask(self.leader, LIST_OFFSETS_VERSION, &request, LEADER_TIMEOUT).await;
         let answer = answer.map_err(|why| self.failed(&why))?;
         let found = answer.topics.first().and_then(|topic| topic.partitions.first());
-        let found = found.ok_or_else(|| self.failed(&"it has answered nothing"))?;
+        let found = found.ok_or_else(|| self.failed(&"empty response"))?;
         self.check_code(found.error_code).map(|()| found.offset)
     }
 
@@ -109,7 +109,7 @@ impl Source {
         let answer = peers.ask(self.leader, FETCH_VERSION, &request, LEADER_TIMEOUT).await;
         let answer = answer.map_err(|why| self.failed(&why))?;
         let found = answer.responses.first().and_then(|topic| topic.partitions.first());
-        let found = found.ok_or_else(|| self.failed(&"it has answered nothing"))?;
+        let found = found.ok_or_else(|| self.failed(&"empty response"))?;
         self.check_code(found.error_code).map(|()| found.records.clone().unwrap_or_default())
     }
 
@@ -117,7 +117,7 @@ impl Source {
         ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(self.failed(&error)))
     }
 
-    /// The failure of the leader.
+    /// Returns a retriable error that names the leader.
     pub fn failed(&self, why: &dyn std::fmt::Display) -> Error {
         unavailable(format!("its leader, broker {}: {why}", self.leader))
     }

@@ -1,5 +1,5 @@
-//! Writes to `_schemas`. Records are appended only directly behind those that the decision has seen, and in the same
-//! leader epoch. So no id is given twice, whichever broker leads and whatever else writes to the topic.
+//! Writes to `_schemas`. Records are appended only at the offset and leader epoch that the decision was based
+//! on, so no ID is assigned twice, whichever broker leads and whatever else writes to the topic.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 use super::{SchemaSnapshot, Schemas, parsing_turn, source::Source, unavailable};
 
-/// How long the leader waits for its turn, and then for the followers.
+/// Timeout for acquiring the write lock, and again for replication.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long another broker waits for the leader.
+/// Timeout of a write forwarded to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Schemas {
-    /// Commits what was decided on that snapshot, or has the leader decide anew.
+    /// Commits the outcome decided on `snapshot`, or forwards the request for the leader to decide again.
     pub(super) async fn write(
         &self,
         question: &SchemaRequest,
@@ -31,7 +31,7 @@ impl Schemas {
         let source = Source::find(&self.node)?.ok_or_else(|| unavailable("it was deleted"))?;
         if source.topic.partition(0).is_some_and(|state| state.mirror.is_some()) {
             let message = format!(
-                "The topic {TOPIC} follows another cluster by a KafkaMirror: until the cut, change schemas at the registry \
+                "The topic {TOPIC} is mirrored from another cluster by a KafkaMirror: until the cutover, change schemas at the registry \
                  of that cluster"
             );
             return Err(Error::new(Error::NOT_PERMITTED, message));
@@ -52,7 +52,7 @@ impl Schemas {
         if status < 500 {
             return Ok(Reply { status, body });
         }
-        // As an error again, by which the caller knows whether it may repeat the request.
+        // Convert it back to an error, whose code tells the caller whether to retry.
         let refusal: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         let code = refusal.get("error_code").and_then(|code| u32::try_from(code.as_u64()?).ok());
         let message = refusal.get("message").and_then(|message| message.as_str());
@@ -90,7 +90,8 @@ impl Schemas {
             committed
                 .map_err(|_| undecided(&"its followers are slow"))?
                 .map_err(|error| undecided(&error))?;
-            // For producers, which are checked against the snapshot. If it fails, the next request reads them.
+            // Refresh the snapshot that producers are validated against. If this fails, the next request
+            // refreshes it.
             let _ = self.catch_up().await;
         }
         Ok(reply)

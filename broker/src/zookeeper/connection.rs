@@ -1,5 +1,5 @@
-//! One connection: frames in, frames out. Requests are answered in their order, and the next is looked at once all answers
-//! before it are sent.
+//! Serves one ZooKeeper connection. Requests are answered in order, and each is processed only after all
+//! earlier responses were sent.
 
 use std::{
     io,
@@ -21,12 +21,12 @@ use tokio::{
 
 use super::{Room, UNSENT, fulfil::fulfil};
 
-/// A client that takes nothing for so long is gone: no session lasts longer.
+/// Write timeout, equal to the longest session timeout.
 const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
-/// Bytes before a frame, which are its length.
+/// Size of a frame's length prefix in bytes.
 const HEAD: usize = 4;
 
-/// A wish on its way.
+/// A cluster change in progress.
 type Pending = BoxFuture<'static, (PendingRequest, Result<(), Code>)>;
 
 impl Room {
@@ -63,7 +63,7 @@ impl Room {
                 Err(TryRecvError::Disconnected) => return connection.shutdown().await,
                 Err(TryRecvError::Empty) => {}
             }
-            // A client that waits for its wish says meanwhile that it lives, and wants to hear the same.
+            // A client keeps sending pings while it waits for a change, and expects responses.
             if (pending.is_none() || is_ping(&received))
                 && let Some(frame) = take_frame(&mut received)?
             {
@@ -96,7 +96,7 @@ impl Room {
         }
     }
 
-    /// Waits for the first frame. One that is a command of four letters is answered, and there is no more to do.
+    /// Handles the first frame. Returns false if it was a four-letter command or the client disconnected.
     async fn begin(
         &self,
         id: ConnectionId,
@@ -134,7 +134,7 @@ impl Room {
         reservation.inspect_err(|error| self.log_refusal(*error)).map_err(io::Error::other)
     }
 
-    /// Has the cluster do what a client wants.
+    /// Starts the requested cluster change.
     fn pursue(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
         let broker = (self.serving)();
         Box::pin(async move {
@@ -151,7 +151,7 @@ async fn send(connection: &Connection, bytes: &[u8]) -> io::Result<()> {
     timeout(ZOOKEEPER_WRITE_TIMEOUT, connection.write_all(&mut [IoSlice::new(bytes)])).await?
 }
 
-/// The next frame, once all of it is there.
+/// Returns the next frame if it is complete.
 fn take_frame(received: &mut BytesMut) -> io::Result<Option<Bytes>> {
     let Some(length) = received.first_chunk().map(|head| u32::from_be_bytes(*head)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_FRAME);
@@ -168,7 +168,7 @@ fn take_frame(received: &mut BytesMut) -> io::Result<Option<Bytes>> {
     Ok(Some(frame))
 }
 
-/// Whether the next frame says only that the client lives.
+/// Returns whether the next frame is a ping.
 fn is_ping(received: &BytesMut) -> bool {
     received.get(HEAD..2 * HEAD) == Some(&PING.to_be_bytes())
 }

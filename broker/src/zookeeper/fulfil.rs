@@ -1,4 +1,4 @@
-//! What ZooKeeper's clients want of the cluster, handed to the control plane as requests of Kafka's clients are.
+//! Applies ZooKeeper clients' changes through the control plane, like the equivalent Kafka requests.
 
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
@@ -18,11 +18,11 @@ use tracing::info;
 
 use super::picture::to_settings;
 
-/// A client is not kept waiting for longer than that for what the control plane has taken: one with a session of four seconds
-/// would take the server for dead.
+/// Maximum wait for an accepted change to become visible. A client with a 4-second session would consider the
+/// server dead after longer.
 const WAIT: Duration = Duration::from_millis(2500);
 
-/// A client, who says no more of itself, and the broker that serves it.
+/// An anonymous client and the broker that serves it.
 #[derive(Clone, Copy)]
 struct By<'a> {
     node: &'a Node,
@@ -30,12 +30,12 @@ struct By<'a> {
 }
 
 impl By<'_> {
-    /// Tells in the trail what the client has changed.
+    /// Writes a change to the audit log.
     fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
         self.node.trail.changed(&Principal::anonymous(), self.from, operation, object, change);
     }
 
-    /// The same of a topic, where it was changed.
+    /// Writes a topic change to the audit log if it was made.
     fn changed_topic(
         &self,
         done: Result<(), Refusal>,
@@ -51,10 +51,10 @@ impl By<'_> {
     }
 }
 
-/// Has a wish fulfilled; ends when the cluster shows it.
+/// Applies a change, and waits until it is visible in the metadata.
 ///
 /// # Errors
-/// The closest of ZooKeeper's errors. Its clients are told no more, so that the log says why.
+/// The closest ZooKeeper error code. The details are logged, because the protocol cannot carry them.
 pub async fn fulfil(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
     let by = By { node, from };
     let done = match wish {
@@ -68,17 +68,17 @@ pub async fn fulfil(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Resu
     };
     match done {
         Ok(()) => Ok(()),
-        // It is taken, and takes its time.
+        // The change was accepted and is still in progress.
         Err(refusal) if refusal.code == ResponseError::RequestTimedOut => Ok(()),
         Err(refusal) => {
             let code = code(refusal.code);
-            info!(reason = refusal.message, answer = %code, "a ZooKeeper client is refused");
+            info!(reason = refusal.message, answer = %code, "rejected a ZooKeeper client's request");
             Err(code)
         }
     }
 }
 
-/// The closest of ZooKeeper's errors.
+/// Maps a Kafka error to the closest ZooKeeper error code.
 fn code(error: ResponseError) -> Code {
     match error {
         ResponseError::TopicAlreadyExists => Code::NodeExists,
@@ -139,7 +139,7 @@ async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), 
     }
     node.control.alter_topic(name, changes.clone()).await?;
     by.changed(AclOperation::AlterConfigs, format_args!("topic/{name}"), Some(shown(&changes)));
-    // Taken is taken: what is not shown in time is shown later.
+    // The change was accepted, so a timeout here is not an error.
     let id = topic.id;
     node.wait_for(WAIT, |view| (view.image.topic_by_id(id)?.config == wanted).then_some(())).await;
     Ok(())
@@ -175,7 +175,7 @@ async fn configure_brokers(by: By<'_>, id: Option<i32>, config: &Config) -> Resu
     Ok(())
 }
 
-/// What makes one set of settings from another.
+/// Returns the changes that turn `now` into `wanted`.
 fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges {
     let gone = now.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
     let set = wanted.iter().filter(|(name, value)| now.get(*name) != Some(value));
@@ -184,9 +184,12 @@ fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges 
 
 async fn delete_topic(by: By<'_>, name: &str) -> Result<(), Refusal> {
     let node = by.node;
-    // Kafka's tools say that it has no impact then, and they are told no error.
+    // Kafka's tools print that deletion has no impact in this case, and expect no error.
     if !node.config().delete_topics {
-        info!(topic = name, "a ZooKeeper client would delete a topic; delete.topic.enable is false");
+        info!(
+            topic = name,
+            "ignoring a topic deletion by a ZooKeeper client because delete.topic.enable is false"
+        );
         return Ok(());
     }
     node.catch_up(Metadata::Topics).await?;

@@ -1,4 +1,4 @@
-//! The picture of the cluster, as the nodes of Kafka's brokers are made from it.
+//! Presents the metadata image as the data behind Kafka's znodes.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use milena_node::advertised::Advertised;
 use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
 
-/// One picture, and how clients are told of brokers.
+/// A metadata image and the brokers' advertised addresses.
 pub struct Picture {
-    /// The picture.
+    /// The metadata image.
     pub image: Arc<ClusterImage>,
-    /// How brokers are named.
+    /// How broker addresses are advertised.
     pub advertised: Advertised,
-    /// Where they listen.
+    /// Source of the brokers' listeners.
     pub control: Arc<dyn ControlPlane>,
 }
 
@@ -39,7 +39,7 @@ impl Cluster for Picture {
         for listener in listeners {
             let protocol = listener.security_protocol();
             if endpoints.iter().all(|endpoint| endpoint.protocol != protocol) {
-                // As one is told who comes by that listener.
+                // Advertise the address that a client of this listener would get.
                 let peer = Peer::for_listener(listener, client.remote, client.local.ip());
                 let (host, port) = self.advertised.to(&peer, id, broker);
                 endpoints.push(Endpoint { protocol, host, port });
@@ -104,7 +104,7 @@ fn config(settings: &Settings) -> Config {
     settings.iter().map(|(name, value)| (name.clone(), value.as_str().to_owned())).collect()
 }
 
-/// Settings as the cluster keeps them, each written in one way.
+/// Converts a configuration to the cluster's canonical form.
 pub fn to_settings(config: &Config) -> Settings {
     config.iter().map(|(name, value)| (name.clone(), settings::canonical(name, value).into())).collect()
 }
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
     use crate::{testing, testing::broker_info};
 
-    /// What a client is told of broker 1: `PROTOCOL://HOST:PORT`.
+    /// Returns broker 1's endpoints for a client, as `PROTOCOL://HOST:PORT`.
     fn told(picture: &Picture, remote: &str) -> Vec<String> {
         let client = Client { remote: remote.parse().unwrap(), local: "127.0.0.1:2181".parse().unwrap() };
         let broker = picture.broker(1, &client).unwrap();
@@ -150,7 +150,7 @@ mod tests {
             addresses: [(1, address)].into(),
             ..ListenerState::plain(9200)
         };
-        // Of a protocol's listeners the first one counts.
+        // Only the first listener of each protocol is advertised.
         let listeners = vec![secure.clone(), ServedListener { port: 9300, ..secure }];
         let served = Some(Arc::new(ServedListeners { listeners }));
         control.set_listeners(1, WantedListeners { served, refused: None });

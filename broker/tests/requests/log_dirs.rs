@@ -87,7 +87,7 @@ fn a_broker_does_not_begin_without_the_directory_of_its_objects() {
         greeting.ok_or((ended.status.code(), String::from_utf8(ended.stderr).unwrap()))
     };
     let (code, why) = start(second).unwrap_err();
-    assert!(code == Some(1) && why.contains("name all of them in --data-dir"), "{code:?}: {why}");
+    assert!(code == Some(1) && why.contains("list all directories in --data-dir"), "{code:?}: {why}");
     // In another order they are found.
     let greeting = start(&format!("{second},{}", process.data.path().display())).unwrap();
     assert!(greeting.contains("(1 topics)"), "{greeting}");

@@ -119,7 +119,7 @@ fn too_few_replicas_take_no_records_and_the_last_broker_stays() {
     // NOT_ENOUGH_REPLICAS
     assert_eq!(writer.attempt(&mut client), Some(19));
     let refused = three.order(&["stop", "0"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("the last one that runs"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("the last running broker"));
     assert!(!three.order(&["start", "0"]).status.success());
     three.done(&["start", "2"]);
     writer.write(&three);

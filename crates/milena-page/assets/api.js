@@ -1,4 +1,5 @@
-// What the broker is asked. Credentials stay in this tab, and go to the broker that the page came from.
+// Client for the console's HTTP API. Credentials are stored per tab and sent only to the broker that served
+// the console.
 
 const LOGIN_STORAGE_KEY = "milena-login";
 
@@ -9,12 +10,12 @@ export class Failure extends Error {
   }
 }
 
-/// `user` and `authorization` of the person that has logged in, or null.
+/// Returns the `user` and `authorization` of the logged-in user, or null.
 export function currentLogin() {
   return JSON.parse(sessionStorage.getItem(LOGIN_STORAGE_KEY));
 }
 
-/// The user that a token names: its `sub`, where it can be read.
+/// Returns the token's `sub` claim, or "" if the token cannot be parsed.
 function subject(token) {
   try {
     const [, claims] = token.split(".");
@@ -51,11 +52,11 @@ async function ask(path, options) {
     answer = await fetch(`api/${path}`, { ...options, headers });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new Failure(0, "The broker that serves this page does not answer.");
+    throw new Failure(0, "The broker that serves this console is not responding.");
   }
   if (!answer.ok) {
     const told = await answer.json().catch(() => ({}));
-    throw new Failure(answer.status, told.error ?? `The broker answers ${answer.status}.`);
+    throw new Failure(answer.status, told.error ?? `The broker returned HTTP ${answer.status}.`);
   }
   return answer;
 }

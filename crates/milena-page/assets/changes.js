@@ -1,4 +1,4 @@
-// What changes the cluster, where that is allowed. Each change is a form of its own, which says what went wrong.
+// Dialogs that modify the cluster. Each one shows its own errors.
 
 import { get, post } from "./api.js";
 import { TIME_ZONE, count, line, many } from "./format.js";
@@ -10,7 +10,8 @@ const { choice, table } = parts;
 const dialog = document.getElementById("dialog");
 const field = (name, input, hint) => parts.field(name, input, hint, "dialog");
 
-/// Opens a form. `act` gets its values, and returns what is to be said, or nothing where the form can close.
+/// Opens a dialog. `act` receives the form values and returns content to display, or undefined to close the
+/// dialog.
 function ask(title, name, fields, act) {
   const said = h("output", null);
   const close = () => dialog.close();
@@ -18,7 +19,7 @@ function ask(title, name, fields, act) {
     event.preventDefault();
     const form = event.currentTarget;
     const button = form.querySelector("button.main");
-    // A button that is disabled outright would lose the focus.
+    // Setting `disabled` would make the button lose focus.
     if (button.ariaDisabled) return;
     button.ariaDisabled = "true";
     try {
@@ -49,12 +50,12 @@ const text = (name, attributes = {}) => h("input", { name, spellcheck: "false", 
 const number = (name, value, least = 1) => h("input", { name, type: "number", min: least, value, required: true });
 const area = (name, rows, attributes = {}) => h("textarea", { name, rows, spellcheck: "false", ...attributes });
 
-/// "name=value" or "name: value" a line.
+/// Parses one "name=value" or "name: value" pair per line.
 function pairs(lines, mark) {
   const given = lines.split("\n").filter((one) => one.trim());
   return given.map((one) => {
     const at = one.indexOf(mark);
-    if (at < 1) throw new Error(`"${one}" is not NAME${mark}VALUE`);
+    if (at < 1) throw new Error(`"${one}" must have the form NAME${mark}VALUE`);
     return [one.slice(0, at).trim(), one.slice(at + 1).trim()];
   });
 }
@@ -62,11 +63,11 @@ function pairs(lines, mark) {
 export function makeTopic() {
   const fields = [
     field("Name", text("name", { required: true, pattern: "[A-Za-z0-9._\\-]{1,249}", title: "Letters, digits, dots, underscores and hyphens" })),
-    field("Partitions", h("input", { name: "partitions", type: "number", min: 1, placeholder: "as the cluster says" })),
-    field("Replicas", h("input", { name: "replicas", type: "number", min: 1, placeholder: "as the cluster says" })),
-    field("Settings", area("settings", 3, { placeholder: "retention.ms=7d" }), "One a line"),
+    field("Partitions", h("input", { name: "partitions", type: "number", min: 1, placeholder: "Cluster default" })),
+    field("Replicas", h("input", { name: "replicas", type: "number", min: 1, placeholder: "Cluster default" })),
+    field("Configuration", area("settings", 3, { placeholder: "retention.ms=7d" }), "One key=value per line"),
   ];
-  ask("New topic", "Make topic", fields, async ({ name, partitions, replicas, settings }) => {
+  ask("New topic", "Create topic", fields, async ({ name, partitions, replicas, settings }) => {
     const wanted = { partitions: partitions ? Number(partitions) : null, replicas: replicas ? Number(replicas) : null };
     await post("topics", { name, ...wanted, settings: Object.fromEntries(pairs(settings, "=")) });
     go(link(["topics", name]));
@@ -76,9 +77,9 @@ export function makeTopic() {
 export function restore({ id, name: former }) {
   const fields = [
     field("Name", text("name", { required: true, value: former, pattern: "[A-Za-z0-9._\\-]{1,249}", title: "Letters, digits, dots, underscores and hyphens" })),
-    h("p", { class: "dim" }, "It comes back with its records, offsets and settings. Where an empty topic has this name, it takes its place."),
+    h("p", { class: "dim" }, "The topic is restored with its records, offsets and configuration. If an empty topic has this name, it is replaced."),
   ];
-  ask(`Bring ${former} back`, "Bring back", fields, async ({ name }) => {
+  ask(`Restore ${former}`, "Restore", fields, async ({ name }) => {
     await post("deleted", { id, name });
     go(link(["topics", name]));
   });
@@ -87,7 +88,7 @@ export function restore({ id, name: former }) {
 export function addPartitions(topic, now) {
   const fields = [
     field("Partitions", number("partitions", now + 1, now + 1)),
-    h("p", { class: "dim" }, "Keys go to other partitions from then on, and there is no way back to fewer."),
+    h("p", { class: "dim" }, "Adding partitions changes which partition a key maps to. The partition count cannot be decreased."),
   ];
   ask(`Partitions of ${topic}`, "Add partitions", fields, async ({ partitions }) => {
     await post("partitions", { topic, partitions: Number(partitions) });
@@ -98,23 +99,23 @@ export function alterSetting(topic, { name, value, meaning, documentation }) {
   const units = { ms: "Milliseconds, or a time such as 12h or 7d", bytes: "Bytes, or a size such as 512 MiB or 1 GiB" }[name.split(".").at(-1)];
   const fields = [
     documentation && h("p", { class: "dim" }, documentation),
-    field("Value", text("value", { value: value ?? "" }), units && `${units}${meaning ? `; now ${meaning}` : ""}`),
-    field("Set it", choice("own", [["1", "to this value"], ["", "back to what the cluster says"]], "1")),
+    field("Value", text("value", { value: value ?? "" }), units && `${units}${meaning ? `; currently ${meaning}` : ""}`),
+    field("Action", choice("own", [["1", "Set to this value"], ["", "Revert to the cluster default"]], "1")),
   ];
-  ask(name, "Change setting", fields, async (given) => {
+  ask(name, "Update config", fields, async (given) => {
     await post("settings", { topic, name, value: given.own ? given.value : null });
   });
 }
 
 export function produce(topic, partitions, session) {
-  const every = [["", "By its key"], ...Array.from({ length: partitions }, (_, index) => [String(index), String(index)])];
+  const every = [["", "Chosen by key"], ...Array.from({ length: partitions }, (_, index) => [String(index), String(index)])];
   const fields = [
     field("Partition", choice("partition", every, "")),
-    field("Key", text("key"), "None if empty"),
+    field("Key", text("key"), "Leave empty for a null key"),
     field("Value", area("value", 6)),
-    field("Write it", choice("empty", [["", "with this value"], ["1", "without one, which deletes the key where logs are compacted"]], "")),
-    field("Headers", area("headers", 2, { placeholder: "name: value" }), "One a line"),
-    session.schemas && field("Schemas", choice("raw", [["", "JSON by the topic's latest schemas, where it has any"], ["1", "none: as it is typed"]], "")),
+    field("Record type", choice("empty", [["", "Regular record"], ["1", "Tombstone (deletes the key in a compacted topic)"]], "")),
+    field("Headers", area("headers", 2, { placeholder: "name: value" }), "One per line"),
+    session.schemas && field("Encoding", choice("raw", [["", "JSON, encoded with the topic's latest schemas, if any"], ["1", "Raw text"]], "")),
   ];
   ask(`Produce to ${topic}`, "Produce", fields, async ({ partition, key, value, empty, headers, raw }) => {
     const place = await post("records", {
@@ -136,11 +137,11 @@ export function sendAgain(topic, { partition, offset }) {
     show(names, topics.map(({ name }) => h("option", { value: name })));
   };
   const fields = [
-    h("p", null, `This writes a new record with the key, value and headers of offset ${offset} in ${topic}-${partition}. Every group of the topic will read it.`),
-    field("Topic", text("to", { value: topic, required: true, list: "topic-names", oninput: complete }), "In another topic the key chooses the partition"),
+    h("p", null, `This writes a new record with the key, value and headers of offset ${offset} in ${topic}-${partition}. Every group that consumes the topic will read it.`),
+    field("Topic", text("to", { value: topic, required: true, list: "topic-names", oninput: complete }), "In a different topic, the partition is chosen by key"),
     names,
   ];
-  ask("Send again", "Send", fields, async ({ to }) => {
+  ask("Resend record", "Send", fields, async ({ to }) => {
     const place = await post("copies", { topic, partition, offset, to: to.trim() });
     return `Written to partition ${place.partition} at offset ${place.offset}.`;
   });
@@ -149,9 +150,9 @@ export function sendAgain(topic, { partition, offset }) {
 export function changeQuota({ of = "", name = "producer_byte_rate", value = "" } = {}) {
   const limits = new Set([name, "producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"]);
   const fields = [
-    field("Of", text("of", { value: of, required: true }), "user/NAME, client/NAME, or both with a comma between; * is every other one"),
+    field("Entity", text("of", { value: of, required: true }), "user/NAME, client/NAME, or both separated by a comma; * sets the default"),
     field("Limit", choice("name", [...limits].map((limit) => [limit, limit]), name)),
-    field("Value", text("value", { value }), "For each second: a number, or a size such as 10 MiB. Empty takes the limit away"),
+    field("Value", text("value", { value }), "Per second: a number, or a size such as 10 MiB. Leave empty to remove the limit"),
   ];
   ask("Quota", "Set quota", fields, async (given) => {
     await post("quotas", { ...given, value: given.value.trim() || null });
@@ -159,36 +160,36 @@ export function changeQuota({ of = "", name = "producer_byte_rate", value = "" }
 }
 
 function membersWarning(members) {
-  return members.length > 0 && h("p", { class: "warn" }, `The group has ${many(members.length, "member")}. Stop them first: until they are gone, the broker takes no offsets from anybody else.`);
+  return members.length > 0 && h("p", { class: "warn" }, `The group has ${many(members.length, "member")}. Stop its consumers first: offsets can be changed only while the group is empty.`);
 }
 
 export function skipRecord({ name: group, members }, { topic, partition, committed, waiting }) {
   const { offset } = waiting.record;
   const fields = [
-    h("p", null, `${line(group)} will go on at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
-    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups stay where they are."),
+    h("p", null, `${line(group)} will resume at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
+    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups are not affected."),
     membersWarning(members),
   ];
-  ask("Skip this record", "Skip it", fields, async () => {
+  ask("Skip this record", "Skip record", fields, async () => {
     await post("skip", { group, topic, partition, committed, offset });
   });
 }
 
 export function resetGroup(group, { progress, members }) {
   const topics = [...new Set(progress.map(({ topic }) => topic))];
-  const to = [["earliest", "The oldest records"], ["latest", "The newest records"], ["time", "A time"], ["offset", "An offset"]];
+  const to = [["earliest", "Earliest"], ["latest", "Latest"], ["time", "Timestamp"], ["offset", "Offset"]];
   const fields = [
     membersWarning(members),
     field("Topic", choice("topic", [["", "All"], ...topics.map((topic) => [topic, topic])], "")),
     field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "All" })),
-    field("Go to", choice("to", to, "earliest")),
-    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `For a time, in ${TIME_ZONE}`),
-    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "For an offset"),
-    field("Now", choice("preview", [["1", "only show what would change"], ["", "reset"]], "1")),
+    field("Reset to", choice("to", to, "earliest")),
+    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `When resetting to a timestamp; in ${TIME_ZONE}`),
+    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "When resetting to an offset"),
+    field("Mode", choice("preview", [["1", "Dry run"], ["", "Execute"]], "1")),
   ];
-  ask(`Offsets of ${line(group)}`, "Go on", fields, async ({ topic, partition, to: where, time, offset, preview }) => {
+  ask(`Offsets of ${line(group)}`, "Continue", fields, async ({ topic, partition, to: where, time, offset, preview }) => {
     const at = { time: time && new Date(time).getTime(), offset: offset && Number(offset) }[where];
-    if (at === "") throw new Error(`Say which ${where}.`);
+    if (at === "") throw new Error(`Enter the ${where}.`);
     const part = partition === "" ? { topic: topic || null } : { topic: topic || (topics.length === 1 ? topics[0] : null), partition: Number(partition) };
     const told = await post("offsets", { group, ...part, to: where, at: at ?? null, preview: Boolean(preview) });
     const columns = [
@@ -196,6 +197,6 @@ export function resetGroup(group, { progress, members }) {
       { name: "From", number: true, cell: ({ from }) => count(from) },
       { name: "To", number: true, cell: ({ to: next }) => count(next) },
     ];
-    return [h("p", null, preview ? "This would change:" : "Reset."), table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
+    return [h("p", null, preview ? "Dry run; nothing was changed:" : "The offsets were reset."), table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
   });
 }

@@ -1,21 +1,21 @@
-// Bytes in and out over the last minutes.
+// Chart of recent inbound and outbound throughput.
 
 import { bytes, clock } from "./format.js";
 import { h } from "./dom.js";
 
-// Seconds that are shown.
+// Time span of the chart.
 const CHART_SECONDS = 600;
 
-/// The next power of two, so that the scale stays while the traffic moves a little.
+/// Rounds up to a power of two, so that small fluctuations do not rescale the chart.
 function round(number) {
   return 2 ** Math.ceil(Math.log2(number));
 }
 
-/// `traffic` has `seconds` between two points, and bytes a second `in` and `out`, the newest last.
+/// Renders `traffic`: `in` and `out` are bytes per second, newest last, sampled every `seconds`.
 export function chart(traffic) {
   const { seconds, in: taken, out: given } = traffic;
   const points = CHART_SECONDS / seconds;
-  // The newest are at the right; a broker that started a moment ago has few.
+  // Right-align the samples, because a broker that just started has only a few.
   const first = points - taken.length;
   const top = round(Math.max(1000, ...taken, ...given));
   const x = (index) => ((first + index) / (points - 1)) * 100;
@@ -34,7 +34,7 @@ export function chart(traffic) {
   };
   return h(
     "figure",
-    { class: "chart", role: "img", "aria-label": `Bytes a second: in ${last(taken)}, out ${last(given)}` },
+    { class: "chart", role: "img", "aria-label": `Bytes per second: in ${last(taken)}, out ${last(given)}` },
     h(
       "figcaption",
       null,

@@ -1,4 +1,4 @@
-// Clients: their connections, their open transactions and their quotas.
+// Clients view: connections, open transactions and quotas.
 
 import { get } from "./api.js";
 import { changeQuota } from "./changes.js";
@@ -24,7 +24,7 @@ export const clients = {
     try {
       return await get(tabAt(path).path.at(-1), { search: text, sort, up, from: page * CONNECTIONS_PER_PAGE, count: CONNECTIONS_PER_PAGE }, signal);
     } catch (error) {
-      // Each tab takes other rights: the way to the others stays.
+      // Each tab needs different permissions, so keep the tab bar visible.
       if (error.status === 403) return { refusal: error.message };
       throw error;
     }
@@ -33,8 +33,8 @@ export const clients = {
   render(told, { path, query }, session) {
     return [
       h("h1", null, "Clients"),
-      tabs("Parts of the clients", CLIENT_TABS.map((tab) => [tab.name, link(tab.path), tab === tabAt(path)])),
-      told.refusal ? h("p", { class: "empty" }, `You may not see this: ${told.refusal}`) : tabAt(path).show(told, query, session),
+      tabs("Client views", CLIENT_TABS.map((tab) => [tab.name, link(tab.path), tab === tabAt(path)])),
+      told.refusal ? h("p", { class: "empty" }, `Not authorized: ${told.refusal}`) : tabAt(path).show(told, query, session),
     ];
   },
 };
@@ -43,7 +43,7 @@ function connections({ clients: rows, found }, { sort = "since", up = "1" }) {
   const columns = [
     { name: "Client", sort: "client", grow: true, cell: ({ client }) => h("span", { tabindex: "-1", "data-row": true }, line(client || "–")) },
     { name: "Address", sort: "address", cell: ({ address }) => address },
-    { name: "Login", sort: "login", cell: ({ login }) => line(login) },
+    { name: "Principal", sort: "login", cell: ({ login }) => line(login) },
     { name: `Since (${TIME_ZONE})`, sort: "since", cell: ({ since }) => time(since).slice(0, 19) },
     { name: "Software", wide: true, cell: ({ software }) => line(software ?? "–") },
     { name: "Broker", number: true, cell: ({ broker }) => broker },
@@ -52,7 +52,7 @@ function connections({ clients: rows, found }, { sort = "since", up = "1" }) {
     h("div", { class: "tools", key: "tools" }, search("Search clients")),
     rows.length
       ? table("Connections", columns, rows, ({ broker, listener, address }) => `${broker} ${listener} ${address}`, { order: sort, descending: up === "0", stacked: true })
-      : h("p", { class: "empty" }, "No client has this in its name, address or login."),
+      : h("p", { class: "empty" }, "No client ID, address or principal matches the search."),
     pages(found, CONNECTIONS_PER_PAGE),
   ];
 }
@@ -60,7 +60,7 @@ function connections({ clients: rows, found }, { sort = "since", up = "1" }) {
 function transactions({ transactions: rows }) {
   if (!rows.length) return h("p", { class: "empty" }, "No transaction is open.");
   const columns = [
-    { name: "Transactional id", cell: ({ transactionalId }) => line(transactionalId) },
+    { name: "Transactional ID", cell: ({ transactionalId }) => line(transactionalId) },
     { name: "State", cell: ({ state }) => state },
     { name: "Open for", number: true, cell: ({ start }) => duration(start && Date.now() - start) },
     { name: "Timeout", number: true, cell: ({ timeout }) => duration(timeout) },
@@ -72,16 +72,16 @@ function transactions({ transactions: rows }) {
 function quotas(told, query, session) {
   const rows = told.quotas.flatMap(({ of, limits }) => Object.entries(limits).map(([name, value]) => ({ of, name, value })));
   const columns = [
-    { name: "Of", grow: true, cell: ({ of }) => line(of) },
+    { name: "Entity", grow: true, cell: ({ of }) => line(of) },
     { name: "Limit", cell: ({ name }) => name },
     { name: "Value", number: true, cell: ({ name, value }) => (name.endsWith("byte_rate") ? `${bytes(value)}/s` : count(value)) },
     session.changes && {
-      name: h("span", { class: "unseen" }, "Change"),
-      cell: (quota) => h("button", { type: "button", class: "small", "data-row": true, onclick: () => changeQuota(quota) }, "Change"),
+      name: h("span", { class: "unseen" }, "Edit"),
+      cell: (quota) => h("button", { type: "button", class: "small", "data-row": true, onclick: () => changeQuota(quota) }, "Edit"),
     },
   ].filter(Boolean);
   return [
     h("div", { class: "tools", key: "tools" }, changeButton(session, "New quota", () => changeQuota())),
-    rows.length ? table("Quotas", columns, rows, ({ of, name }) => `${name} ${of}`, { stacked: true }) : h("p", { class: "empty" }, "Nobody has a quota."),
+    rows.length ? table("Quotas", columns, rows, ({ of, name }) => `${name} ${of}`, { stacked: true }) : h("p", { class: "empty" }, "No quotas are configured."),
   ];
 }

@@ -1,4 +1,4 @@
-// What only a share group has: records in flight, and dead letters.
+// Sections specific to share groups: in-flight records and dead letters.
 
 import { count, line, zonedTime } from "./format.js";
 import { h } from "./dom.js";
@@ -6,10 +6,10 @@ import { link } from "./place.js";
 import { table } from "./parts.js";
 import { linkToRecord } from "./record.js";
 
-// So many rows of records in flight are shown: those that were delivered most often.
+// Maximum number of in-flight rows. The rows with the highest delivery count are shown.
 const SHOWN_IN_FLIGHT = 50;
 
-const STATES = { acquired: "being processed", available: "to be delivered again", archiving: "being given up", archived: "given up" };
+const STATES = { acquired: "acquired", available: "awaiting redelivery", archiving: "archiving", archived: "archived" };
 
 const recordLink = ({ topic, partition }, first, last) =>
   h("a", { href: linkToRecord(topic, partition, first), "data-row": true }, `${topic}-${partition}: ${first}${last > first ? `–${last}` : ""}`);
@@ -25,8 +25,8 @@ function inFlight({ progress, members }) {
   const columns = [
     { name: "Records", cell: ({ at, first, last }) => recordLink(at, first, last) },
     { name: "State", cell: ({ state }) => STATES[state] },
-    { name: "Delivered", number: true, cell: ({ deliveries: times }) => h("span", { class: times > 1 && "warn" }, count(times)) },
-    { name: "Held by", grow: true, wide: true, cell: ({ member }) => (member === null ? "–" : line(holder(member))) },
+    { name: "Deliveries", number: true, cell: ({ deliveries: times }) => h("span", { class: times > 1 && "warn" }, count(times)) },
+    { name: "Acquired by", grow: true, wide: true, cell: ({ member }) => (member === null ? "–" : line(holder(member))) },
   ];
   const keyOf = ({ at, first }) => `${at.topic}-${at.partition}-${first}`;
   return h(
@@ -34,16 +34,16 @@ function inFlight({ progress, members }) {
     { key: "in flight" },
     h("h2", null, "In flight"),
     all.length ? table("Records in flight", columns, all.slice(0, SHOWN_IN_FLIGHT), keyOf) : h("p", { class: "dim" }, "No record is in flight."),
-    all.length > SHOWN_IN_FLIGHT && h("p", { class: "dim" }, `${count(all.length - SHOWN_IN_FLIGHT)} more rows were delivered no more often than these.`),
+    all.length > SHOWN_IN_FLIGHT && h("p", { class: "dim" }, `${count(all.length - SHOWN_IN_FLIGHT)} more rows with the same or a lower delivery count are not shown.`),
   );
 }
 
 function deadLetters({ topic, newest, problem }) {
   const columns = [
     { name: "Record", cell: (letter) => recordLink(letter, letter.offset, letter.offset) },
-    { name: "Delivered", number: true, cell: ({ deliveries: times }) => count(times) },
-    { name: "When", wide: true, cell: ({ time }) => (time === null ? "–" : zonedTime(time)) },
-    { name: "Why", grow: true, cell: ({ reason }) => line(reason ?? "–") },
+    { name: "Deliveries", number: true, cell: ({ deliveries: times }) => count(times) },
+    { name: "Time", wide: true, cell: ({ time }) => (time === null ? "–" : zonedTime(time)) },
+    { name: "Reason", grow: true, cell: ({ reason }) => line(reason ?? "–") },
   ];
   const none = problem ? `The topic cannot be read: ${line(problem)}` : "None among the topic's newest records.";
   return h(

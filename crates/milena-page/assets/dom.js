@@ -1,21 +1,23 @@
-// Elements from plain values, and their change in place. Text becomes text nodes: nothing that comes from the cluster is
-// ever read as markup.
+// Builds DOM elements and updates them in place. Strings always become text nodes, so data from the cluster
+// is never parsed as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 const DRAWN = new Set(["svg", "path", "line", "rect"]);
-// By name: a form has a property for each field in it, whatever that is called.
+// Match by tag name, not by property: a form exposes each of its fields as a property, whatever the field is
+// called.
 const FIELDS = new Set(["INPUT", "SELECT", "TEXTAREA"]);
 const handlers = Symbol("handlers");
 const key = Symbol("key");
-// What a field was given to show, whatever somebody has made of it since.
+// The value a field was last rendered with, regardless of later user input.
 const given = Symbol("given");
 
-// One listener for each kind of event: what it calls can be changed with the element.
+// One stable listener per event type, so that a re-render can swap the handler behind it.
 function dispatch(event) {
   return event.currentTarget[handlers]?.[event.type]?.(event);
 }
 
-/// An element. `on…` are handlers, `key` tells it from its siblings, `style` is an object, the rest are attributes.
+/// Creates an element. `on…` sets a handler, `key` identifies it among its siblings, `style` is an object,
+/// and the rest are attributes.
 export function h(tag, attributes, ...children) {
   const element = DRAWN.has(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {
@@ -40,12 +42,12 @@ function nodes(children) {
   return shown.map((child) => (child instanceof Node ? child : document.createTextNode(String(child))));
 }
 
-/// Makes the element's content equal to these children. What stays the same is left alone, so focus, selection, scrolling
-/// and what somebody is typing survive a refresh.
+/// Updates the element's content to match `children`. Unchanged nodes are kept, so focus, selection, scroll
+/// position and typed text survive a refresh.
 export function show(element, ...children) {
   const focused = document.activeElement;
   reconcile(element, nodes(children));
-  // An element that changes its place loses the focus.
+  // Moving an element makes it lose focus.
   if (focused?.isConnected && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
@@ -80,11 +82,11 @@ function update(old, wanted) {
     return;
   }
   for (const { name } of [...old.attributes]) {
-    // A person opens and closes these.
+    // The user controls `open`.
     if (!wanted.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of wanted.attributes) {
-    // The content security policy refuses styles that are set as an attribute.
+    // The content security policy blocks setting `style` as an attribute.
     if (name === "style") old.style.cssText = value;
     else if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
@@ -94,7 +96,7 @@ function update(old, wanted) {
   if (old[given] !== wanted[given]) {
     const isSubmitted = old.form && old.value === old[given];
     old[given] = wanted[given];
-    // A field in which a person types keeps its text.
+    // Do not overwrite a field while the user is typing in it.
     if (old !== document.activeElement || isSubmitted || old.nodeName === "SELECT") old.value = wanted.value;
   }
 }

@@ -1,22 +1,22 @@
-// Takes records out of the page: into files, and into the clipboard.
+// Exports records to files and to the clipboard.
 
 import { blob } from "./api.js";
 import { h } from "./dom.js";
 
 export const placeOf = ({ partition, offset }) => `${partition}:${offset}`;
 
-/// These records in full, one JSON a line.
+/// Fetches the complete records as JSON Lines.
 export async function jsonLines(topic, records) {
   return (await blob("export", { topic, places: records.map(placeOf).join(".") })).text();
 }
 
-/// The same for a spreadsheet, which needs the mark at the beginning to read UTF-8.
+/// Fetches the complete records as CSV, with the byte order mark that spreadsheets need to detect UTF-8.
 export async function csv(topic, records) {
   const data = (owner, name) => {
     if (owner[`${name}Schema`] !== undefined) return typeof owner[name] === "string" ? owner[name] : JSON.stringify(owner[name]);
     return owner[`${name}Base64`] === undefined ? owner[name] : `base64:${owner[`${name}Base64`]}`;
   };
-  // Numbers of decoded values keep their digits, where the browser can.
+  // Preserve the precision of decoded numbers if the browser supports it.
   const exact = (_, value, read) => (typeof value === "number" && !Number.isSafeInteger(value) && JSON.rawJSON ? JSON.rawJSON(read.source) : value);
   const rows = (await jsonLines(topic, records)).trimEnd().split("\n").map((text) => {
     const record = JSON.parse(text, exact);
@@ -27,7 +27,8 @@ export async function csv(topic, records) {
   return `\ufeff${["partition,offset,time,key,value,headers", ...rows].join("\r\n")}\r\n`;
 }
 
-/// A spreadsheet would run text that begins like a formula: an apostrophe keeps it text.
+/// Quotes a cell. Text that looks like a formula gets a leading apostrophe, so that a spreadsheet does not
+/// evaluate it.
 function csvCell(text) {
   if (text === null) return "";
   const safe = /^[\t\r]|^[\s\x00-\x1f]*[=+\-@＝＋－＠]/.test(text) ? `'${text}` : text;
@@ -46,7 +47,7 @@ export async function copyText(text) {
     await navigator.clipboard.writeText(text);
     return "Copied";
   }
-  // Browsers offer the clipboard to localhost and HTTPS alone; elsewhere a copy event reaches it.
+  // The Clipboard API is available only on localhost and HTTPS. Fall back to a copy event.
   const fill = (event) => {
     event.clipboardData.setData("text/plain", text);
     event.preventDefault();
@@ -54,5 +55,5 @@ export async function copyText(text) {
   document.addEventListener("copy", fill);
   const copied = document.execCommand("copy");
   document.removeEventListener("copy", fill);
-  return copied ? "Copied" : "The browser does not let this page copy: use Save.";
+  return copied ? "Copied" : "The browser blocked access to the clipboard. Use Save instead.";
 }

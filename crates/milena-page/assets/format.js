@@ -1,4 +1,4 @@
-// Numbers, times and bytes as people read them, in the units of the command line.
+// Formats numbers, times and sizes, in the same units as the CLI.
 
 const NUMBER = new Intl.NumberFormat("en");
 const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -23,7 +23,7 @@ export function bytes(number) {
   return `${unit > 0 && number < 10 ? (Math.floor(number * 10) / 10).toFixed(1) : Math.floor(number)} ${BINARY_UNITS[unit]}`;
 }
 
-/// A time in its two largest units: "2d 3h", "12m".
+/// Formats a duration with its two largest units: "2d 3h", "12m".
 export function duration(milliseconds) {
   if (milliseconds === null || milliseconds === undefined) return "–";
   let left = Math.floor(milliseconds / 1000);
@@ -43,7 +43,7 @@ export function rate(number) {
 
 const two = (number) => String(number).padStart(2, "0");
 
-/// As in a log, in the time of this machine: 2026-12-24 18:00:00.000.
+/// Formats a timestamp in local time: 2026-12-24 18:00:00.000.
 export function time(milliseconds) {
   if (milliseconds === null || milliseconds === undefined || milliseconds < 0) return "–";
   const date = new Date(milliseconds);
@@ -52,10 +52,10 @@ export function time(milliseconds) {
   return `${day} ${clock(date)}.${String(date.getMilliseconds()).padStart(3, "0")}`;
 }
 
-/// The zone in which times are shown and typed: "Europe/Berlin".
+/// The time zone for display and input, such as "Europe/Berlin".
 export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone ?? "UTC";
 
-/// A time that stands alone, to the second and with its zone.
+/// Formats a timestamp to the second, with the time zone.
 export function zonedTime(milliseconds) {
   return `${time(milliseconds).replace(/\.\d+$/, "")} (${TIME_ZONE})`;
 }
@@ -64,7 +64,7 @@ export function clock(date) {
   return `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
 }
 
-// Characters that move the cursor, hide text or turn it around: shown as what they are.
+// Control and bidirectional characters, which are displayed as their code points.
 const UNSEEN = /[\u0000-\u001f\u007f-\u009f\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/g;
 const LINES = /[\n\t]/;
 
@@ -73,17 +73,18 @@ function named(character) {
   return known ?? `⟨${character.codePointAt(0).toString(16).padStart(2, "0").toUpperCase()}⟩`;
 }
 
-/// Text on one line, without anything that acts on the text around it.
+/// Returns the text on one line, with control characters made visible.
 export function line(text) {
   return text.replace(UNSEEN, named);
 }
 
-/// The same with its lines and tabs.
+/// Like `line`, but keeps newlines and tabs.
 export function lines(text) {
   return text.replaceAll("\r\n", "\n").replace(UNSEEN, (one) => (LINES.test(one) ? one : named(one)));
 }
 
-/// JSON with an indent, or null where it is none. Its text stays as it came: numbers of any length, and names in their order.
+/// Indents JSON, or returns null if the text is not a JSON object or array. Number precision and key order
+/// are preserved.
 export function json(text) {
   const first = text.trimStart()[0];
   if (first !== "{" && first !== "[") return null;
@@ -95,7 +96,7 @@ export function json(text) {
   const tokens = text.match(/"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/g) ?? [];
   const out = [];
   let depth = 0;
-  // What is nested ever deeper does not move to the right for ever.
+  // Cap the indentation of deeply nested values.
   const newLine = () => out.push("\n", "  ".repeat(Math.min(depth, 40)));
   tokens.forEach((token, index) => {
     const before = tokens[index - 1];
@@ -113,7 +114,7 @@ export function json(text) {
   return out.join("");
 }
 
-/// Bytes as a hex dump: offset, sixteen bytes, and the letters among them.
+/// Formats a hex dump: offset, 16 bytes, and their printable characters.
 export function hex(data) {
   const rows = [];
   for (let at = 0; at < data.length; at += 16) {
@@ -125,7 +126,7 @@ export function hex(data) {
   return rows.join("\n");
 }
 
-/// The bytes of a key, value or header: text as it is, everything else in base64.
+/// Returns the bytes of a key, value or header, which the API sends as text or base64.
 export function raw(data) {
   if (data.text !== undefined) return new TextEncoder().encode(data.text);
   return Uint8Array.from(atob(data.base64), (letter) => letter.charCodeAt(0));

@@ -1,4 +1,4 @@
-// One group: how far it is in each partition, the records at which it stands, and why.
+// Group view: progress per partition, the next unconsumed records, and why the group is not advancing.
 
 import { get } from "./api.js";
 import { resetGroup, skipRecord } from "./changes.js";
@@ -12,7 +12,7 @@ import { linkToRecord } from "./record.js";
 import { missingTopics, tasks } from "./tasks.js";
 import { linkBack } from "./visits.js";
 
-// So many records that hold the group up stand above the table; the others open from their rows.
+// Maximum number of blocking records shown above the table. The others open from their rows.
 const SHOWN_WAITING = 3;
 
 const nameOf = ({ topic, partition }) => `${topic}-${partition}`;
@@ -34,7 +34,7 @@ export const group = {
       h(
         "div",
         { class: "tools", key: "tools" },
-        h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Only those that lag"),
+        h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Lagging partitions only"),
         changeButton(session, "Reset offsets", () => resetGroup(told.name, told)),
       ),
       partitions(told, query, session),
@@ -51,27 +51,27 @@ function summary(told) {
     null,
     groupState(told),
     ` · ${many(told.members.length, "member")} · `,
-    standing.lag === null ? "nothing committed" : [h("b", null, many(standing.lag, "record")), " behind"],
+    standing.lag === null ? "no committed offsets" : [h("b", null, many(standing.lag, "record")), " behind"],
     standing.behindMs !== null && [", or ", h("b", null, duration(standing.behindMs))],
-    partlyBegun(standing) && [" · ", h("span", { class: "warn" }, `${partlyBegun(standing)}; the others have ${many(standing.unread, "record")}`)],
+    partlyBegun(standing) && [" · ", h("span", { class: "warn" }, `${partlyBegun(standing)} (${many(standing.unread, "unread record")})`)],
   );
 }
 
 function partitions(told, query, session) {
   const rows = told.progress.filter(({ lag, unread }) => !query.lagging || (lag ?? unread) !== 0);
-  if (!rows.length) return h("p", { class: "empty" }, told.progress.length ? "No partition lags." : "This group has no partitions and no committed offsets.");
+  if (!rows.length) return h("p", { class: "empty" }, told.progress.length ? "No partition has lag." : "This group has no partitions and no committed offsets.");
   const isOpen = (at) => query.open === nameOf(at);
   const toggle = (at) => h("a", { href: changed({ open: isOpen(at) ? null : nameOf(at) }), "data-row": true, "aria-expanded": String(isOpen(at)) }, nameOf(at));
   const columns = [
     { name: "Partition", cell: toggle },
     { name: told.kind === "share" ? "Start offset" : "Committed", number: true, cell: ({ committed }) => count(committed) },
-    { name: "Next offset", number: true, wide: true, cell: ({ end }) => count(end) },
-    { name: "Lag", number: true, cell: ({ lag, unread }) => (unread ? h("span", { class: "dim" }, "not begun") : lagOf(lag)) },
-    { name: "Behind", number: true, cell: ({ waiting }) => h("span", { class: waiting?.standsStill && "warn" }, duration(waiting?.behindMs)) },
-    { name: "Read by", grow: true, wide: true, cell: ({ client }) => (client === null ? h("span", { class: "dim" }, "nobody") : line(client)) },
+    { name: "End offset", number: true, wide: true, cell: ({ end }) => count(end) },
+    { name: "Lag", number: true, cell: ({ lag, unread }) => (unread ? h("span", { class: "dim" }, "no offset") : lagOf(lag)) },
+    { name: "Time lag", number: true, cell: ({ waiting }) => h("span", { class: waiting?.standsStill && "warn" }, duration(waiting?.behindMs)) },
+    { name: "Consumer", grow: true, wide: true, cell: ({ client }) => (client === null ? h("span", { class: "dim" }, "none") : line(client)) },
   ];
   const nothingWaits = ({ topic, partition, committed, end }) => [
-    end === null ? "The partition is offline or gone. " : committed === null ? "The group has committed nothing here. " : "The group has read all. ",
+    end === null ? "The partition is offline or was deleted. " : committed === null ? "The group has no committed offset for this partition. " : "The group is caught up. ",
     h("a", { href: link(["topics", topic], { partition }) }, "Records of this partition"),
   ];
   const after = (at) => isOpen(at) && openedRow(columns, at.waiting ? waitingRecord(told, at, session) : nothingWaits(at));
@@ -87,18 +87,18 @@ function waitingRecord(told, at, session) {
       ? h("a", { href: "#/clients/transactions" }, "Open transactions")
       : [
           session.changes && h("button", { type: "button", onclick: () => skipRecord(told, at) }, "Skip this record"),
-          h("a", { class: "button", href: linkToRecord(at.topic, at.partition, record.offset) }, "Show it in full"),
+          h("a", { class: "button", href: linkToRecord(at.topic, at.partition, record.offset) }, "View record"),
         ];
   return [
-    h("h2", { class: standsStill && "warn" }, `${standsStill ? "Stands still" : "Stands"} at offset ${record?.offset ?? at.committed} of ${nameOf(at)}`),
+    h("h2", { class: standsStill && "warn" }, `${standsStill ? "Stalled" : "Currently"} at offset ${record?.offset ?? at.committed} of ${nameOf(at)}`),
     h(
       "dl",
       { class: "facts" },
-      fact("Why", reason && line(reason)),
+      fact("Reason", reason && line(reason)),
       fact("Since", since !== null && zonedTime(since)),
-      fact("Read by", at.client && line(at.client)),
+      fact("Consumer", at.client && line(at.client)),
       fact("Written", behindMs !== null && `${zonedTime(record.timestamp)}, ${duration(behindMs)} ago`),
-      record ? [fact("Key", data(record.key)), fact("Value", data(record.value))] : fact("Record", "It cannot be read; you may lack the right to."),
+      record ? [fact("Key", data(record.key)), fact("Value", data(record.value))] : fact("Record", "The record cannot be read. You may not have Read permission on the topic."),
     ),
     record && h("div", { class: "tools" }, actions()),
   ];

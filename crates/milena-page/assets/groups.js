@@ -1,4 +1,4 @@
-// Groups by how far they are behind.
+// List of consumer groups, sorted by lag.
 
 import { get } from "./api.js";
 import { count, duration, line } from "./format.js";
@@ -25,7 +25,7 @@ export const groups = {
       { name: "Protocol", wide: true, cell: ({ kind }) => h("span", { class: "dim" }, kind || "–") },
       { name: "Members", number: true, sort: "members", wide: true, cell: ({ members }) => count(members) },
       { name: "Topics", number: true, wide: true, cell: ({ topics }) => count(topics) },
-      { name: "Behind", number: true, sort: "behind", cell: ({ behindMs }) => duration(behindMs) },
+      { name: "Time lag", number: true, sort: "behind", cell: ({ behindMs }) => duration(behindMs) },
       { name: "Lag", number: true, sort: "lag", cell: lagWithBegun },
     ];
     return [
@@ -33,23 +33,25 @@ export const groups = {
       h("div", { class: "tools", key: "tools" }, search("Search groups")),
       rows.length
         ? table("Groups", columns, rows, ({ group: name }) => name, { order: sort, descending: up !== "1" })
-        : h("p", { class: "empty" }, query.search ? "No group has this in its name." : hidden ? "There are no groups that you may see." : "There is no group yet: consumers make one when they name it."),
+        : h("p", { class: "empty" }, query.search ? "No group matches the search." : hidden ? "There are no groups that you are authorized to see." : "There are no groups yet. A group is created when its first consumer joins."),
       pages(found, GROUPS_PER_PAGE),
     ];
   },
 };
 
-/// The link to a group, and below it why the group does not go on.
+/// Renders the link to a group and, below it, the reason why the group is not advancing.
 export function groupWithNotes({ group, reason, standsStill }) {
   return [
     h("a", { href: link(["groups", group]), "data-row": true }, line(group) || "(no name)"),
-    reason && h("small", { class: standsStill ? "note warn" : "note" }, standsStill && "stands still in ", line(reason)),
+    reason && h("small", { class: standsStill ? "note warn" : "note" }, standsStill && "stalled on ", line(reason)),
   ];
 }
 
-/// "1 of 48 partitions begun", where the lag leaves records out.
+/// Returns "47 of 48 partitions have no committed offset" if the lag leaves out such partitions, otherwise
+/// false.
 export function partlyBegun({ begunPartitions, partitions }) {
-  return begunPartitions < partitions && `${count(begunPartitions)} of ${count(partitions)} partitions begun`;
+  const missing = partitions - begunPartitions;
+  return missing > 0 && `${count(missing)} of ${count(partitions)} partitions ${missing === 1 ? "has" : "have"} no committed offset`;
 }
 
 export function lagWithBegun(standing) {

@@ -1,4 +1,4 @@
-// Keys: / searches, Enter and arrows reach the hits, Escape closes.
+// Keyboard shortcuts: / searches, Enter and the arrow keys move to the results, Escape closes.
 
 import { searchNow } from "./parts.js";
 import { changed, go, here } from "./place.js";
@@ -6,7 +6,7 @@ import { changed, go, here } from "./place.js";
 const searchField = () => document.querySelector("[data-search]");
 const rowLinks = () => [...document.querySelectorAll("main [data-row]")];
 
-/// `shown` waits until the view shows what the address names.
+/// Installs the shortcuts. `shown` resolves once the view for the current URL is rendered.
 export function listenToKeys(shown) {
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || document.querySelector("dialog[open]")) return;
@@ -14,7 +14,7 @@ export function listenToKeys(shown) {
     else if (event.key === "Escape") closeOpened();
     else if (event.target.matches("input, textarea, select")) return;
     else if (event.key === "/") beginSearch(event, shown);
-    // In a long value arrows scroll.
+    // Inside a long value, the arrow keys scroll.
     else if (["ArrowDown", "ArrowUp"].includes(event.key) && !event.target.matches("pre")) stepThroughRows(event);
   });
 }
@@ -22,7 +22,7 @@ export function listenToKeys(shown) {
 async function beginSearch(event, shown) {
   event.preventDefault();
   if (!searchField()) {
-    // A view without a list searches the one that it belongs to.
+    // A view without a search field searches its parent list.
     history.pushState(null, "", here().path[0] === "groups" ? "#/groups" : "#/topics");
     go(location.hash);
     await shown();
@@ -33,7 +33,7 @@ async function beginSearch(event, shown) {
 
 async function keyInSearch(event, shown) {
   const input = event.target;
-  // The browser itself empties a field that has a text.
+  // The browser clears a non-empty field itself.
   if (event.key === "Escape" && !input.value) document.getElementById("main").focus({ preventScroll: true });
   if (event.key !== "ArrowDown" && event.key !== "Enter") return;
   event.preventDefault();
@@ -60,7 +60,7 @@ function closeOpened() {
     document.querySelector("[data-row][aria-expanded=true]")?.focus();
     go(changed({ open: null }));
   } else {
-    // Follow holds still while the keyboard is in its list.
+    // Live updates are paused while the focus is in the list, so move it out.
     document.querySelector("main [aria-pressed=true]")?.focus();
   }
 }

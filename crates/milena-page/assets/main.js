@@ -1,4 +1,4 @@
-// Shows the view that the address names, and keeps it fresh while somebody looks.
+// Renders the view for the current URL, and refreshes it while the tab is visible.
 
 import { Failure, currentLogin, get, logOut } from "./api.js";
 import { clients } from "./clients.js";
@@ -20,12 +20,13 @@ import { linkBack, rememberVisit, resumeVisit, withoutQuery } from "./visits.js"
 
 const main = document.getElementById("main");
 const trouble = document.getElementById("trouble");
-// A view has `load`, which asks the broker, `render`, which shows what it said, and `every`, the seconds between the two.
+// A view has `load`, which fetches data, `render`, which displays it, and `every`, the refresh interval in
+// seconds.
 let session = null;
 let asking = null;
 let timer = null;
 let refreshing = null;
-// The address of what is on the screen.
+// The URL fragment of the rendered view.
 let shown = null;
 
 function view({ path }) {
@@ -40,7 +41,7 @@ function refresh() {
   refreshing = loadAndRender();
 }
 
-/// Waits for the newest refresh, which may take the place of the one under way.
+/// Waits for the latest refresh, including one that supersedes the refresh in progress.
 async function untilShown() {
   for (let awaited = null; awaited !== refreshing; ) await (awaited = refreshing);
 }
@@ -65,7 +66,7 @@ async function loadAndRender() {
     if (mine.signal.aborted) return;
     if (ways) return askToLogIn(ways, currentLogin() && error.message);
     fail(error, place);
-    // The page comes back with its broker, without a reload.
+    // Keep retrying, so that the console recovers without a reload when the broker is back.
     seconds ??= 5;
   }
   document.body.classList.remove("busy");
@@ -84,7 +85,7 @@ function render(wanted, place, told, address) {
     if (room === "mirrors" || room === "schemas") link.hidden = !session[room] && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
-    // From within a list its own link leads to its beginning.
+    // On a list itself, its navigation link resets search, sorting and paging.
     if (room !== "overview") link.href = withoutQuery(address) === `#/${room}` ? `#/${room}` : linkBack(`#/${room}`);
   }
   show(document.getElementById("session"), loginState());
@@ -122,7 +123,7 @@ function tell(text) {
 function fail(error, place) {
   if (!(error instanceof Failure)) console.error(error);
   tell(error.message);
-  // What was shown before may be old, and is still worth more than nothing; of another view it would be wrong.
+  // Keep stale data of the same view, which is better than nothing. Clear data of a different view.
   if (shown === null || withoutQuery(shown) !== withoutQuery(location.hash)) {
     leaveView();
     name(view(place), place);
@@ -130,7 +131,7 @@ function fail(error, place) {
   }
 }
 
-/// Shows the login, and asks the broker nothing more: each refused password is a line in its trail.
+/// Shows the login form and stops polling, because each rejected password adds a line to the audit log.
 function askToLogIn(ways, refusal) {
   clearTimeout(timer);
   asking.abort();
@@ -149,7 +150,7 @@ function start() {
 }
 
 document.querySelector(".skip").addEventListener("click", (event) => {
-  // The address after # names views.
+  // The URL fragment is reserved for routing.
   event.preventDefault();
   main.focus();
 });

@@ -1,4 +1,4 @@
-// Is it well? Then what the brokers do, and how much room they have.
+// Overview: cluster health, traffic, brokers and disk space.
 
 import { get } from "./api.js";
 import { chart } from "./chart.js";
@@ -36,42 +36,42 @@ export const overview = {
 
 function verdict({ brokers: running, away, topics, partitions, offline, behind, full, lagging, topicsHidden }) {
   const wrong = [
-    topicsHidden && "You may see no topics",
-    away.length && `${many(away.length, "broker")} away`,
+    topicsHidden && "Not authorized to see any topics",
+    away.length && `${many(away.length, "broker")} down`,
     offline && `${many(offline, "partition")} offline`,
     behind && `${many(behind, "partition")} under-replicated`,
-    full && `${many(full, "disk")} full or out of service`,
-    lagging.still && many(lagging.still, "group stands still", "groups stand still"),
+    full && `${many(full, "disk")} full or offline`,
+    lagging.still && many(lagging.still, "consumer group is stalled", "consumer groups are stalled"),
   ].filter(Boolean);
   const state = offline || full ? "bad" : wrong.length ? "warn" : "good";
   return h(
     "div",
     { class: `verdict ${state}` },
-    h("h1", null, wrong.length ? wrong.join(", ") : "All is well"),
+    h("h1", null, wrong.length ? wrong.join(", ") : "Cluster is healthy"),
     h("p", { class: "dim" }, topicsHidden ? NO_TOPICS_ALLOWED : [many(running.length, "broker"), many(topics, "topic"), many(partitions, "partition")].join(" · ")),
   );
 }
 
 function heldGroups({ groups, all, still, error }) {
-  if (error) return h("p", { class: "dim", key: "no groups" }, `How groups stand is not known: ${error}`);
+  if (error) return h("p", { class: "dim", key: "no groups" }, `Cannot load consumer groups: ${error}`);
   if (!all) return null;
-  const title = still === all ? "Groups that stand still" : still ? "Groups that stand still or wait" : "Groups that wait";
+  const title = still === all ? "Stalled groups" : still ? "Stalled or waiting groups" : "Waiting groups";
   const columns = [
     { name: "Group", grow: true, cell: groupWithNotes },
-    { name: "Behind", number: true, cell: ({ behindMs }) => duration(behindMs) },
+    { name: "Time lag", number: true, cell: ({ behindMs }) => duration(behindMs) },
     { name: "Lag", number: true, cell: lagWithBegun },
   ];
   return h(
     "section",
     { key: "groups" },
     h("h2", null, title),
-    table("Groups that do not go on", columns, groups, ({ group }) => group),
+    table("Groups that are not advancing", columns, groups, ({ group }) => group),
     all > groups.length && h("p", null, h("a", { href: link(["groups"], { sort: "behind", up: 0 }) }, `and ${count(all - groups.length)} more`)),
   );
 }
 
 function busiestTopics({ topics, measured, error }) {
-  if (!topics?.length) return h("p", { class: "dim" }, error ?? (measured ? "No topic takes records just now." : "Counting records…"));
+  if (!topics?.length) return h("p", { class: "dim" }, error ?? (measured ? "No topic is receiving records." : "Counting records…"));
   const columns = [
     { name: "Topic", cell: ({ name }) => h("a", { href: link(["topics", name]), "data-row": true }, name), grow: true },
     { name: "Records/s", number: true, cell: (topic) => rate(topic.rate) },
@@ -86,15 +86,15 @@ function troubles({ causes, troubles: shown, offline, behind }) {
     { name: "Leader", number: true, cell: ({ leader }) => (leader === null ? h("b", { class: "bad" }, "none") : leader) },
     { name: "Replicas", cell: ({ replicas }) => replicas.join(", "), wide: true },
     { name: "In sync", cell: ({ isr }) => isr.join(", ") || "none" },
-    { name: "Why", cell: ({ reasons }) => reasons.join(", "), grow: true },
+    { name: "Reason", cell: ({ reasons }) => reasons.join(", "), grow: true },
   ];
   const left = offline + behind - shown.length;
   return h(
     "section",
     { key: "troubles" },
-    h("h2", null, "Not well"),
+    h("h2", null, "Unhealthy partitions"),
     h("ul", { class: "causes" }, causes.map(({ why, partitions }) => h("li", null, why, h("span", { class: "dim" }, ` ${many(partitions, "partition")}`)))),
-    table("Partitions that are not well", columns, shown, ({ topic, partition: index }) => `${topic}-${index}`),
+    table("Unhealthy partitions", columns, shown, ({ topic, partition: index }) => `${topic}-${index}`),
     left > 0 && h("p", { class: "dim" }, `and ${count(left)} more`),
   );
 }
@@ -103,15 +103,15 @@ function moving({ moves, moving: all }) {
   if (!all) return null;
   const columns = [
     { name: "Partition", cell: partition },
-    { name: "Comes to", cell: ({ adding }) => adding.join(", ") || "–" },
-    { name: "Leaves", cell: ({ removing }) => removing.join(", ") || "–" },
+    { name: "Adding", cell: ({ adding }) => adding.join(", ") || "–" },
+    { name: "Removing", cell: ({ removing }) => removing.join(", ") || "–" },
     { name: "Replicas", cell: ({ replicas }) => replicas.join(", "), grow: true },
   ];
   return h(
     "section",
     { key: "moves" },
-    h("h2", null, `Moving: ${many(all, "partition")}`),
-    table("Partitions that move", columns, moves, ({ topic, partition: index }) => `${topic}-${index}`),
+    h("h2", null, `Reassigning: ${many(all, "partition")}`),
+    table("Reassignments", columns, moves, ({ topic, partition: index }) => `${topic}-${index}`),
     all > moves.length && h("p", { class: "dim" }, `and ${count(all - moves.length)} more`),
   );
 }
@@ -123,9 +123,9 @@ function partition({ topic, partition: index }) {
 function brokers({ brokers: running, away }) {
   const columns = [
     { name: "Broker", cell: ({ id }) => id },
-    { name: "Address", cell: ({ host, port }) => (host ? `${host.includes(":") ? `[${host}]` : host}:${port}` : h("b", { class: "warn" }, "away")) },
+    { name: "Address", cell: ({ host, port }) => (host ? `${host.includes(":") ? `[${host}]` : host}:${port}` : h("b", { class: "warn" }, "down")) },
     { name: "Rack", cell: ({ rack }) => rack ?? "–", wide: true },
-    { name: "Leads", number: true, cell: ({ leads }) => count(leads) },
+    { name: "Leaders", number: true, cell: ({ leads }) => count(leads) },
     { name: "Replicas", number: true, cell: ({ replicas }) => count(replicas) },
     { name: "Size", number: true, cell: ({ size }) => bytes(size) },
     { name: "Disks", cell: ({ disks }) => disks.map(disk), grow: true },
@@ -135,7 +135,7 @@ function brokers({ brokers: running, away }) {
 }
 
 function disk({ path, total, free, error }) {
-  if (error) return h("div", { class: "disk" }, h("b", { class: "bad" }, "out of service"), h("span", { class: "dim" }, path));
+  if (error) return h("div", { class: "disk" }, h("b", { class: "bad" }, "offline"), h("span", { class: "dim" }, path));
   if (total === null) return h("div", { class: "disk" }, h("span", { class: "dim" }, path));
   const told = `${bytes(free)} free of ${bytes(total)}`;
   return h("div", { class: "disk", title: path }, meter(1 - free / total, told), h("span", null, told));

@@ -1,4 +1,4 @@
-// What several views show alike.
+// Components shared by several views.
 
 import { count } from "./format.js";
 import { h } from "./dom.js";
@@ -9,11 +9,12 @@ const NOTICE_MS = 5000;
 let searchTimer = null;
 let noticeTimer = null;
 
-/// What a person reads in the place of an empty list, where rights hide topics.
-export const NO_TOPICS_ALLOWED = "Your login has no right to describe any that this cluster has. An administrator can grant it.";
+/// Shown instead of an empty list if ACLs hide all topics.
+export const NO_TOPICS_ALLOWED = "Your user has no Describe permission on any topic. Ask an administrator to grant it.";
 
-/// A table. Columns have `name`, `cell`, and as they like: `number`, `sort` (its name for the broker), `wide` (left out in
-/// narrow windows), `grow` (takes the room that is left), `title`. In a narrow window a `stacked` one has a block for each row.
+/// Renders a table. Columns have `name` and `cell`, and optionally `number`, `sort` (the API's sort key),
+/// `wide` (hidden in narrow windows), `grow` (takes the remaining width) and `title`. In a narrow window, a
+/// `stacked` table shows each row as a block.
 export function table(label, columns, rows, keyOf, { order = null, descending = false, after = null, stacked = false } = {}) {
   const classes = (column) => [column.number && "number", column.wide && "wide", column.grow && "grow"].filter(Boolean).join(" ");
   const head = (column) => {
@@ -36,7 +37,7 @@ export function table(label, columns, rows, keyOf, { order = null, descending = 
   );
 }
 
-/// A click anywhere on a row does what its link does, unless the person selects text.
+/// Follows the row's link on a click anywhere in the row, unless the user is selecting text.
 function openRow(event) {
   const link = event.currentTarget.querySelector("a[data-row]");
   const selects = !getSelection().isCollapsed && event.currentTarget.contains(getSelection().anchorNode);
@@ -45,21 +46,21 @@ function openRow(event) {
   link.click();
 }
 
-/// The row below another that shows it in full.
+/// Renders the expanded details below a row.
 export function openedRow(columns, content) {
   return h("tr", { class: "opened", key: "opened" }, h("td", { colspan: columns.length }, content));
 }
 
-/// A button that changes something, or how to allow that.
+/// Renders a button that modifies the cluster, or a hint if the console is read-only.
 export function changeButton(session, name, onclick) {
   return session.changes ? h("button", { type: "button", key: name, onclick }, name) : readOnlyHint();
 }
 
 export function readOnlyHint() {
-  return h("small", { class: "hint" }, "This page only reads. To allow changes set ", h("code", null, "milena.page.changes=true"), " in spec.config of the KafkaCluster, or with --config.");
+  return h("small", { class: "hint" }, "The console is read-only. To allow changes, set ", h("code", null, "milena.page.changes=true"), " in spec.config of the KafkaCluster, or with --config.");
 }
 
-/// A handler that says for a moment how it went: `act` returns the text.
+/// Returns a handler that runs `act` and briefly shows its result or error.
 export function withNotice(act) {
   return async () => {
     const notice = document.getElementById("notice");
@@ -70,18 +71,18 @@ export function withNotice(act) {
 }
 
 function sorter(column, direction) {
-  // Names go up first, numbers down.
+  // Text sorts ascending first, numbers descending.
   const up = direction ? direction === "descending" : !column.number;
   return h("a", { href: changed({ sort: column.sort, up: up ? 1 : 0, page: null }) }, column.name);
 }
 
-/// Searches without waiting for further letters.
+/// Searches immediately, skipping the debounce delay.
 export function searchNow(text) {
   clearTimeout(searchTimer);
   if (text !== (here().query.search ?? "")) go(changed({ search: text, page: null }), { quietly: true });
 }
 
-/// A field that searches while somebody types.
+/// Renders a search-as-you-type field.
 export function search(label) {
   const type = ({ target }) => {
     const typedAt = location.hash;
@@ -100,7 +101,7 @@ export function search(label) {
   });
 }
 
-/// "1–50 of 10,000", with the way to the others.
+/// Renders pagination: "1–50 of 10,000" with previous and next links.
 export function pages(found, size) {
   const page = Number(here().query.page ?? 0);
   if (found <= size && page === 0) return null;
@@ -110,19 +111,19 @@ export function pages(found, size) {
     "nav",
     { class: "pages", key: "pages", "aria-label": "Pages" },
     page > 0 ? h("a", { href: changed({ page: page - 1 || null }), rel: "prev", key: "previous" }, "Previous") : h("span", { class: "dim" }, "Previous"),
-    h("span", null, found > first ? `${count(first + 1)}–${count(last)} of ${count(found)}` : `${count(found)} in all`),
+    h("span", null, found > first ? `${count(first + 1)}–${count(last)} of ${count(found)}` : `${count(found)} total`),
     last < found ? h("a", { href: changed({ page: page + 1 }), rel: "next", key: "next" }, "Next") : h("span", { class: "dim" }, "Next"),
   );
 }
 
-/// How full something is.
+/// Renders a usage bar. `part` is between 0 and 1.
 export function meter(part, label) {
   const percent = Math.max(0, Math.min(100, part * 100));
   const state = percent >= 95 ? "bad" : percent >= 85 ? "warn" : "";
   return h("span", { class: `meter ${state}`, role: "img", "aria-label": label }, h("span", { style: { width: `${percent.toFixed(1)}%` } }));
 }
 
-/// Links to the parts of a view; the chosen one is marked.
+/// Renders a tab bar.
 export function tabs(label, links) {
   return h(
     "nav",
@@ -131,7 +132,7 @@ export function tabs(label, links) {
   );
 }
 
-/// A field with its name. `scope` tells it from fields of the same name elsewhere on the page.
+/// Renders a labeled field. `scope` keeps its ID distinct from other fields of the same name.
 export function field(name, input, hint = null, scope = "view") {
   input.id = `${scope}-${input.name}`;
   return h("div", { class: "field", key: name }, h("label", { for: input.id }, name), input, hint && h("small", null, hint));

@@ -1,4 +1,4 @@
-// Where somebody is: the part of the address after #, so that each view has a link, behind any port-forward or proxy.
+// Routing. The route is in the URL fragment, so links work behind any port-forward or proxy.
 
 /// "#/topics/orders/records?from=oldest" is { path: ["topics", "orders", "records"], query: { from: "oldest" } }.
 export function here() {
@@ -14,23 +14,23 @@ function decode(text) {
   }
 }
 
-/// The link to a view. Whatever is empty is left out.
+/// Returns the link to a view, omitting empty parameters.
 export function link(path, query = {}) {
   const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== null && value !== "");
   const search = new URLSearchParams(given).toString();
   return `#/${path.map(encodeURIComponent).join("/")}${search && `?${search}`}`;
 }
 
-/// The link to this view with other parameters.
+/// Returns the link to the current view with changed parameters.
 export function changed(query) {
   const now = here();
   return link(now.path, { ...now.query, ...query });
 }
 
-/// Goes there. What is typed letter by letter makes no history.
+/// Navigates to `target`. With `quietly`, adds no history entry, which suits search-as-you-type.
 export function go(target, { quietly = false } = {}) {
   if (!quietly && location.hash !== target) history.pushState(null, "", target);
   else history.replaceState(null, "", target);
-  // The browser itself says nothing of these.
+  // The History API does not fire this event.
   window.dispatchEvent(new HashChangeEvent("hashchange"));
 }

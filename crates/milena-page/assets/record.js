@@ -1,4 +1,4 @@
-// One record: on a line, and in full with what can be done with it.
+// Renders a record, as one line or in full with its actions.
 
 import { blob } from "./api.js";
 import { sendAgain } from "./changes.js";
@@ -13,7 +13,7 @@ export function linkToRecord(topic, partition, offset) {
   return link(["topics", topic], { open: placeOf({ partition, offset }), partition, from: "offset", at: offset });
 }
 
-/// A key or value on one line.
+/// Renders a key or value on one line.
 export function short(data, format) {
   if (data === null) return h("span", { class: "dim" }, "null");
   if (data.size === 0) return h("span", { class: "dim" }, "empty");
@@ -25,7 +25,7 @@ function codes(data, most = 128) {
   return [...raw(data).subarray(0, most)].map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }
 
-/// A key or value in full, with its lines.
+/// Renders a key or value in full.
 function whole(data, format) {
   if (data === null) return h("p", { class: "dim" }, "null");
   if (data.size === 0) return h("p", { class: "dim" }, "empty");
@@ -45,7 +45,7 @@ export function detail(record, topic, query, session) {
     button("Save", withNotice(async () => saveFile(`${topic}-${partition}-${offset}.${part}`, await content(part)))),
   ];
   const part = (name, data, id = name.toLowerCase()) => [
-    h("dt", null, name, data && h("small", null, bytes(schemas[id]?.size ?? data.size), data.cut ? ", the beginning is shown" : "")),
+    h("dt", null, name, data && h("small", null, bytes(schemas[id]?.size ?? data.size), data.cut ? ", truncated" : "")),
     h("dd", null, whole(data, query.as), data?.size > 0 && h("div", { class: "actions" }, actions(data, id), schemaNote(schemas[id], `${topic}-${id}`))),
   ];
   return h(
@@ -58,7 +58,7 @@ export function detail(record, topic, query, session) {
       `${time(timestamp)} (${TIME_ZONE})`,
       h("a", { href: linkToRecord(topic, partition, offset) }, "Records from here"),
       button("Copy as JSON", withNotice(async () => copyText(await jsonLines(topic, [record])))),
-      session.changes && button("Send again", () => sendAgain(topic, record)),
+      session.changes && button("Resend", () => sendAgain(topic, record)),
     ),
     part("Key", key),
     part("Value", value),
@@ -66,11 +66,11 @@ export function detail(record, topic, query, session) {
   );
 }
 
-/// By which schema a key or value is shown, or why it is not.
+/// Renders the schema that decoded a key or value, or the reason why decoding failed.
 function schemaNote(schema, subject) {
   if (!schema) return null;
   const { id, format, trouble } = schema;
-  if (trouble) return h("small", { class: "warn" }, `Shown as it is: ${line(trouble)}`);
+  if (trouble) return h("small", { class: "warn" }, `Not decoded: ${line(trouble)}`);
   const text = `${formatName(format)}, schema ${id}`;
   return typeof id === "number" ? h("a", { href: link(["schemas"], { id, subject }) }, text) : h("small", null, text);
 }

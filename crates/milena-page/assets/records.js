@@ -1,4 +1,4 @@
-// The records of a topic: the newest, or from a time or an offset on, and those alone that contain a text.
+// Records view: browses a topic from either end, a time or an offset, with text filters.
 
 import { get } from "./api.js";
 import { produce } from "./changes.js";
@@ -11,13 +11,14 @@ import { detail, short } from "./record.js";
 import { heading } from "./topic.js";
 
 const BEGINNINGS = [["newest", "Newest"], ["oldest", "Oldest"], ["time", "From a time"], ["offset", "From an offset"]];
-const VALUE_FORMATS = [["", "As they are"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
+const VALUE_FORMATS = [["", "Auto"], ["text", "Text"], ["json", "JSON"], ["bytes", "Bytes"]];
 const RECORD_FILTERS = { key: "Key", value: "Value", header: "Header" };
 
-// What is listed, so that a click on a record opens it where it stands, however many new ones have come.
+// The current list. It is reused when a record is opened, so that new records do not move the row.
 let known = null;
 
-/// Whether the person aims at the list, with the mouse, a finger or the keyboard. On a phone `:hover` outlasts a touch.
+/// Returns whether the list is hovered, touched or focused. Touch uses `:active`, because `:hover` persists
+/// after a touch.
 function isAimedAt() {
   const listed = document.querySelector('table[aria-label="Records"]');
   return Boolean(listed?.matches(lastPointer === "touch" ? ":active" : ":hover") || listed?.querySelector(":focus-visible"));
@@ -36,7 +37,7 @@ export const records = {
   async load({ path, query }, signal) {
     const { open, as, live, seen, ...asked } = query;
     const topic = path[1];
-    // Bytes are those that were written, not those of what a schema makes of them.
+    // The Bytes format shows the raw record, not the result of decoding it with a schema.
     const raw = as === "bytes" ? 1 : null;
     const [partition, offset] = (open ?? "").split(":");
     const [list, look] = [JSON.stringify([topic, asked]), JSON.stringify([open, as])];
@@ -47,7 +48,7 @@ export const records = {
       open ? get("record", { topic, partition, offset, raw }, signal).catch((error) => ({ error: error.message })) : null,
     ]);
     signal.throwIfAborted();
-    // The mouse may have come while the broker was asked.
+    // Check again: the pointer may have entered the list during the request.
     const held = isHeld() && known.raw === raw;
     known = { list, look, raw, found: held ? known.found : found };
     return { ...known.found, open: one, held };
@@ -68,12 +69,12 @@ function tools({ partitions }, topic, query, session) {
     if (given.from === "time" && given.at) given.at = new Date(given.at).getTime();
     go(changed({ at: null, ...given, past: null, seen: null, open: null }));
   };
-  // A time is no offset: the place begins empty.
+  // Clear the position, because a time and an offset are not interchangeable.
   const chooseBeginning = ({ target }) => {
     const given = Object.fromEntries(new FormData(target.form));
     go(changed({ ...given, from: target.value === "newest" ? null : target.value, at: null, past: null, seen: null, open: null, live: null }));
   };
-  // What is chosen counts at once, what is typed once it is whole.
+  // Dropdowns apply immediately, text fields on submit.
   const choose = (event) => event.currentTarget.form.requestSubmit();
   const every = [["", "All"], ...Array.from({ length: partitions }, (_, index) => [String(index), String(index)])];
   return h(
@@ -98,26 +99,26 @@ function forInput(at) {
   return time(Number(at)).slice(0, 19).replace(" ", "T");
 }
 
-/// The line above the list. Its height stays the same, or the rows would move when Follow holds still.
+/// Renders the status line. Its height is constant, so that the rows do not move when following is paused.
 function listStatus({ records: found, held }, topic, query) {
   const save = (name, ending, write) =>
     h("button", { type: "button", class: "small", onclick: withNotice(async () => saveFile(`${topic}.${ending}`, await write(topic, found))) }, name);
   return h(
     "div",
     { class: "list-status", key: "status" },
-    h("small", null, `Times in ${TIME_ZONE}`, query.live && (held ? " · holding still while you look" : " · following")),
+    h("small", null, `Times in ${TIME_ZONE}`, query.live && (held ? " · paused while you view the list" : " · following")),
     found.length > 0 && [save("Export JSON", "jsonl", jsonLines), save("Export CSV", "csv", csv)],
   );
 }
 
-/// How far a search has looked: ", back to 2026-12-24 18:00:00 (UTC)".
+/// Describes how far a search got: ", back to 2026-12-24 18:00:00 (UTC)".
 function searchReach({ reached, more }, query) {
-  const [direction, end] = goesForwards(query) ? ["up", "the newest"] : ["back", "the oldest"];
-  const limit = [!more && end, reached !== null && zonedTime(reached)].filter(Boolean).join(", of ");
+  const [direction, end] = goesForwards(query) ? ["up", "the newest record"] : ["back", "the oldest record"];
+  const limit = [!more && end, reached !== null && zonedTime(reached)].filter(Boolean).join(" at ");
   return limit && `, ${direction} to ${limit}`;
 }
 
-/// Records that were looked through since the last hit.
+/// Returns the number of records searched since the last match.
 const searchedInVain = ({ searched }, query) => searched + (Number(query.seen) || 0);
 
 function list(told, topic, query, session) {
@@ -138,11 +139,11 @@ function list(told, topic, query, session) {
   const here = found.some((record) => placeOf(record) === opened);
   const after = (record) => placeOf(record) === opened && openedRow(columns, detail(open, topic, query, session));
   return [
-    // A link to a record that newer ones have pushed off the list.
+    // The linked record is no longer in the list, because newer ones displaced it.
     open && !here && h("section", { class: "opened", key: "opened" }, h("h2", null, `Partition ${opened.replace(":", ", offset ")}`), detail(open, topic, query, session)),
     found.length
       ? table("Records", columns, found, placeOf, { after })
-      : h("p", { class: "empty" }, searched ? `None of ${many(searchedInVain(told, query), "record")} has that${searchReach(told, query)}.` : more ? "" : "There are no records here."),
+      : h("p", { class: "empty" }, searched ? `No match in ${many(searchedInVain(told, query), "record")}${searchReach(told, query)}.` : more ? "" : "There are no records here."),
   ];
 }
 
@@ -153,8 +154,8 @@ function onwards(told, query) {
   return h(
     "nav",
     { class: "pages", key: "pages", "aria-label": "More records" },
-    query.past && h("a", { key: "first", href: changed({ past: null, seen: null, open: null }) }, "Back to the first"),
+    query.past && h("a", { key: "first", href: changed({ past: null, seen: null, open: null }) }, "First page"),
     isFiltered(query) && found.length > 0 && h("span", { class: "dim" }, `${count(found.length)} of ${many(searched, "record")}${searchReach(told, query)}`),
-    more && h("a", { key: "next", href: next, rel: "next", "data-row": true }, isFiltered(query) ? "Search on" : goesForwards(query) ? "Newer" : "Older"),
+    more && h("a", { key: "next", href: next, rel: "next", "data-row": true }, isFiltered(query) ? "Continue search" : goesForwards(query) ? "Newer" : "Older"),
   );
 }

@@ -1,4 +1,4 @@
-// The subjects of the schema registry; of one, its versions side by side and what uses them.
+// Schema registry views: the list of subjects, and one subject's versions, diff and users.
 
 import { get } from "./api.js";
 import { count, line, many } from "./format.js";
@@ -18,7 +18,7 @@ export const subjects = {
 
   async load({ query }, signal) {
     const { search: text, page = 0, id, subject: likely } = query;
-    // A record knows its schema by the id alone.
+    // Links from records carry only the schema ID.
     if (id) {
       const found = await get("schema", { id, subject: likely }, signal);
       return go(link(["schemas", found.subject], { new: found.version }), { quietly: true });
@@ -32,14 +32,14 @@ export const subjects = {
       { name: "Type", cell: ({ schemaType }) => formatName(schemaType) },
       { name: "Compatibility", wide: true, cell: ({ compatibility }) => h("span", { class: "dim" }, compatibility ?? "–") },
       { name: "Version", number: true, cell: ({ version }) => version },
-      { name: "Id", number: true, cell: ({ id }) => id },
+      { name: "ID", number: true, cell: ({ id }) => id },
     ];
     return [
       h("h1", null, "Schemas ", h("span", { class: "dim" }, count(all))),
       h("div", { class: "tools", key: "tools" }, search("Search subjects")),
       rows.length
         ? table("Subjects", columns, rows, ({ subject: name }) => name)
-        : h("p", { class: "empty" }, query.search ? "No subject has this in its name." : "There is no subject that you may see: serialisers register theirs, and so does milena schemas register."),
+        : h("p", { class: "empty" }, query.search ? "No subject matches the search." : "There are no subjects that you can see. Serializers and milena schemas register create them."),
       pages(found, SUBJECTS_PER_PAGE),
     ];
   },
@@ -51,11 +51,11 @@ export const subject = {
   load: ({ path, query }, signal) => get("subject", { subject: path[1], old: query.old, new: query.new }, signal),
 
   render(told, { path }) {
-    const policy = (name, one) => one && `${name} ${one.value}${one.isInherited ? ", as the registry has it" : ""}. `;
+    const policy = (name, one) => one && `${name} ${one.value}${one.isInherited ? " (registry default)" : ""}. `;
     return [
       h("h1", null, h("a", { class: "dim", href: linkBack("#/schemas") }, "Schemas / "), line(path[1])),
       h("p", { class: "dim" }, policy("Compatibility", told.compatibility), told.mode?.value !== "READWRITE" && policy("Mode", told.mode)),
-      told.topics.length ? told.topics.map(topicUse) : h("p", null, "No topic that you may see has its name."),
+      told.topics.length ? told.topics.map(topicUse) : h("p", null, "This subject matches no topic that you can see."),
       h("section", { key: "versions" }, versions(told)),
       h("section", { key: "lines" }, comparison(told)),
     ];
@@ -74,11 +74,11 @@ function versions({ versions: rows, numbers, referrers, topics }) {
   const records = ({ version }) => topics.filter((one) => one.recordsByVersion[version]).map((one) => `${one.recordsByVersion[version]} of ${one.sampled}`);
   const columns = [
     { name: "Version", cell: ({ version }) => h("a", { href: changed({ new: version, old: null }), "data-row": true }, version) },
-    { name: "Id", number: true, cell: ({ id }) => id },
+    { name: "ID", number: true, cell: ({ id }) => id },
     { name: "Type", cell: ({ schemaType }) => formatName(schemaType) },
     { name: "Newest records", cell: records },
-    { name: "Refers to", cell: ({ references }) => others(references) },
-    { name: "Referred to by", grow: true, cell: ({ version }) => others(referrers.filter(({ refersTo }) => refersTo === version)) },
+    { name: "References", cell: ({ references }) => others(references) },
+    { name: "Referenced by", grow: true, cell: ({ version }) => others(referrers.filter(({ refersTo }) => refersTo === version)) },
   ];
   return [
     table("Versions", columns, rows.toReversed(), ({ version }) => version, { stacked: true }),

@@ -1,4 +1,4 @@
-// What only a Streams group has: its tasks, and topics that it waits for.
+// Sections specific to Streams groups: tasks and missing topics.
 
 import { line } from "./format.js";
 import { h } from "./dom.js";
@@ -16,7 +16,7 @@ export function tasks({ streams }) {
   const columns = [
     { name: "Task", cell: ({ id }) => line(id) },
     { name: "Topics", wide: true, cell: ({ topics }) => names(topics) },
-    { name: "Active", grow: true, cell: ({ active }) => (active === null ? h("span", { class: "dim" }, "nobody") : line(active)) },
+    { name: "Active", grow: true, cell: ({ active }) => (active === null ? h("span", { class: "dim" }, "none") : line(active)) },
     { name: "Standby", wide: true, cell: ({ standby }) => names(standby) },
     { name: "Warm-up", wide: true, cell: ({ warmup }) => names(warmup) },
   ];

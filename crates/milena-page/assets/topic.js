@@ -1,4 +1,4 @@
-// One topic: its partitions, settings and the groups that read it. Its records are a view of their own.
+// Topic view: partitions, configuration and consumer groups. Records are in records.js.
 
 import { get } from "./api.js";
 import { addPartitions, alterSetting } from "./changes.js";
@@ -9,14 +9,14 @@ import { link } from "./place.js";
 import { changeButton, readOnlyHint, search, table, tabs } from "./parts.js";
 import { linkBack } from "./visits.js";
 
-const SETTING_SOURCES = { brokers: "all brokers", file: "broker's file", default: "–" };
-const TOPIC_TABS = { partitions: "Partitions", settings: "Settings", groups: "Groups" };
+const SETTING_SOURCES = { brokers: "all brokers", file: "static broker config", default: "–" };
+const TOPIC_TABS = { partitions: "Partitions", settings: "Configuration", groups: "Groups" };
 
-/// The name of the topic and the way to its parts.
+/// Renders the topic name and the tab bar.
 export function heading(name, part) {
   const links = [["Records", link(["topics", name]), part === undefined || part === "records"]];
   for (const [path, text] of Object.entries(TOPIC_TABS)) links.push([text, link(["topics", name, path]), part === path]);
-  return [h("h1", null, h("a", { class: "dim", href: linkBack("#/topics") }, "Topics / "), name), tabs("Parts of the topic", links)];
+  return [h("h1", null, h("a", { class: "dim", href: linkBack("#/topics") }, "Topics / "), name), tabs("Topic views", links)];
 }
 
 export const topic = {
@@ -41,8 +41,8 @@ function partitions({ partitions: rows }, name, session) {
     { name: "Leader", number: true, cell: ({ leader }) => leader ?? h("b", { class: "bad" }, "none") },
     { name: "Replicas", cell: ({ replicas }) => replicas.join(", "), wide: true },
     { name: "In sync", cell: ({ isr }) => isr.join(", ") || "none" },
-    { name: "First offset", number: true, wide: true, cell: ({ earliest }) => count(earliest) },
-    { name: "Next offset", number: true, cell: ({ latest }) => count(latest) },
+    { name: "Start offset", number: true, wide: true, cell: ({ earliest }) => count(earliest) },
+    { name: "End offset", number: true, cell: ({ latest }) => count(latest) },
     { name: "Size", number: true, cell: ({ size }) => bytes(size) },
     { name: "State", grow: true, cell: ({ reasons }) => (reasons.length ? h("b", { class: "warn" }, reasons.join(", ")) : h("span", { class: "dim" }, "ok")) },
   ];
@@ -58,28 +58,28 @@ function settings({ settings: all }, name, session, query) {
   const isOwn = ({ source }) => source === "topic";
   const set = all.filter(isOwn).length;
   const columns = [
-    { name: "Setting", cell: (row) => h(row.source === "default" ? "span" : "b", !session.changes && { tabindex: "-1", "data-row": true }, row.name), title: ({ documentation }) => documentation },
+    { name: "Key", cell: (row) => h(row.source === "default" ? "span" : "b", !session.changes && { tabindex: "-1", "data-row": true }, row.name), title: ({ documentation }) => documentation },
     { name: "Value", grow: true, cell: ({ value, meaning }) => withMeaning(value, meaning) },
     { name: "Default", cell: (row) => row.source !== "default" && h("span", { class: "dim" }, withMeaning(row.default, row.defaultMeaning)) },
-    { name: "Set by", wide: true, cell: ({ source }) => h("span", { class: "dim" }, SETTING_SOURCES[source] ?? source) },
+    { name: "Source", wide: true, cell: ({ source }) => h("span", { class: "dim" }, SETTING_SOURCES[source] ?? source) },
     session.changes && {
-      name: h("span", { class: "unseen" }, "Change"),
-      cell: (setting) => h("button", { type: "button", class: "small", "data-row": true, onclick: () => alterSetting(name, setting) }, "Change"),
+      name: h("span", { class: "unseen" }, "Edit"),
+      cell: (setting) => h("button", { type: "button", class: "small", "data-row": true, onclick: () => alterSetting(name, setting) }, "Edit"),
     },
   ].filter(Boolean);
   return [
-    h("p", { class: "dim" }, set ? `${many(set, "setting")} of its own; the others come from the cluster.` : "It has no settings of its own: all come from the cluster."),
-    h("div", { class: "tools" }, search("Search settings"), !session.changes && readOnlyHint()),
-    rows.length ? table("Settings", columns, rows, ({ name: setting }) => setting, { stacked: true }) : h("p", { class: "empty" }, "No setting has this in its name."),
+    h("p", { class: "dim" }, set ? `${many(set, "topic-level override")}. The other values are cluster defaults.` : "No topic-level overrides. All values are cluster defaults."),
+    h("div", { class: "tools" }, search("Search config keys"), !session.changes && readOnlyHint()),
+    rows.length ? table("Configuration", columns, rows, ({ name: setting }) => setting, { stacked: true }) : h("p", { class: "empty" }, "No config key matches the search."),
   ];
 }
 
 function readers({ groups }) {
-  if (!groups.length) return h("p", { class: "empty" }, "No group has committed an offset here.");
+  if (!groups.length) return h("p", { class: "empty" }, "No group has committed an offset for this topic.");
   const columns = [
     { name: "Group", grow: true, cell: groupWithNotes },
     { name: "State", cell: groupState },
-    { name: "Behind", number: true, cell: ({ behindMs }) => duration(behindMs) },
+    { name: "Time lag", number: true, cell: ({ behindMs }) => duration(behindMs) },
     { name: "Lag", number: true, cell: lagWithBegun },
   ];
   return table("Groups that read this topic", columns, groups, ({ group }) => group);

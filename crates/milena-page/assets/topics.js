@@ -1,4 +1,4 @@
-// All topics, as many as fit on a page at a time.
+// Paginated list of topics.
 
 import { get } from "./api.js";
 import { makeTopic, restore } from "./changes.js";
@@ -35,27 +35,27 @@ export const topics = {
         "div",
         { class: "tools", key: "tools" },
         search("Search topics"),
-        h("a", { class: "button", href: changed({ internal: internal ? null : 1, page: null }) }, internal ? "Hide internal ones" : "Show internal ones"),
+        h("a", { class: "button", href: changed({ internal: internal ? null : 1, page: null }) }, internal ? "Hide internal topics" : "Show internal topics"),
         changeButton(session, "New topic", makeTopic),
       ),
       rows.length
         ? table("Topics", columns, rows, ({ name }) => name, { order: sort, descending: up !== "1" })
-        : h("p", { class: "empty" }, hidden ? `You may see no topics. ${NO_TOPICS_ALLOWED}` : found ? "This page is empty." : query.search ? "No topic has this in its name." : "There is no topic yet."),
+        : h("p", { class: "empty" }, hidden ? `Not authorized to see any topics. ${NO_TOPICS_ALLOWED}` : found ? "This page is empty." : query.search ? "No topic matches the search." : "There are no topics yet."),
       pages(found, TOPICS_PER_PAGE),
       deleted.length > 0 && gone(deleted, session),
     ];
   },
 };
 
-/// Topics that were deleted through Kubernetes and can be brought back.
+/// Renders soft-deleted topics, which were deleted through Kubernetes and can be restored.
 function gone(topics, session) {
-  const bring = (topic) => h("button", { type: "button", onclick: () => restore(topic), "aria-label": `Bring ${topic.name} back` }, "Bring back");
+  const bring = (topic) => h("button", { type: "button", onclick: () => restore(topic), "aria-label": `Restore ${topic.name}` }, "Restore");
   const columns = [
     { name: "Deleted topic", grow: true, cell: ({ name }) => name },
     { name: "Partitions", number: true, cell: ({ partitions }) => count(partitions) },
     { name: "Size", number: true, cell: ({ bytes: size }) => bytes(size) },
     { name: "Deleted", wide: true, cell: ({ deleted }) => zonedTime(Date.parse(deleted)) },
-    { name: "Goes for good", cell: ({ until }) => zonedTime(Date.parse(until)) },
+    { name: "Restorable until", cell: ({ until }) => zonedTime(Date.parse(until)) },
     session.changes && { name: "", cell: bring },
   ].filter(Boolean);
   return [h("h2", null, "Deleted"), table("Deleted topics", columns, topics, ({ id }) => id, { stacked: true })];

@@ -1,4 +1,4 @@
-// Who costs what: bytes by application and topic, and how many of them crossed zones.
+// Traffic view: bytes by application and topic, including cross-zone bytes.
 
 import { get } from "./api.js";
 import { bytes, line } from "./format.js";
@@ -8,7 +8,7 @@ import { pages, search, table, tabs } from "./parts.js";
 
 const ROWS_PER_PAGE = 50;
 const GROUPINGS = [["Applications and topics", undefined], ["Applications", "application"], ["Topics", "topic"]];
-// Topics that have no row of their own, or that this person may not see.
+// Row for topics that are not tracked individually, or that the user is not authorized to see.
 const OTHER_TOPICS = "(others)";
 
 const total = ({ withinZone, acrossZones, unknown }) => withinZone + acrossZones + unknown;
@@ -27,8 +27,8 @@ export const traffic = {
   },
 
   render({ refusal, rows, found, sum }, { query: { search: text, by, sort = "across", up } }) {
-    if (refusal) return [h("h1", null, "Traffic"), h("p", { class: "empty" }, `You may not see this: ${refusal}`)];
-    const nothing = text ? "No application or topic has this in its name." : "No records were written or read since the brokers started.";
+    if (refusal) return [h("h1", null, "Traffic"), h("p", { class: "empty" }, `Not authorized: ${refusal}`)];
+    const nothing = text ? "No application or topic matches the search." : "No records were written or read since the brokers started.";
     return [
       h("h1", null, "Traffic"),
       tabs("Traffic by", GROUPINGS.map(([name, value]) => [name, changed({ by: value, sort: null, up: null, page: null }), value === by])),
@@ -44,7 +44,7 @@ export const traffic = {
 
 function summary(sum) {
   if (sum.unknown === total(sum)) return `${bytes(total(sum))} since the brokers started. The zones of these clients are not known.`;
-  const unknown = sum.unknown ? `; of ${bytes(sum.unknown)} that is not known` : "";
+  const unknown = sum.unknown ? `; the zone is unknown for ${bytes(sum.unknown)}` : "";
   return `${bytes(sum.acrossZones)} of ${bytes(total(sum))} crossed zones since the brokers started${unknown}.`;
 }
 
@@ -58,7 +58,7 @@ function columns(by) {
     { name: "In", sort: "in", number: true, cell: (row) => bytes(total(row.in)) },
     { name: "Out", sort: "out", number: true, cell: (row) => bytes(total(row.out)) },
     {
-      name: "Across zones",
+      name: "Cross-zone",
       sort: "across",
       number: true,
       title: (row) => `${bytes(row.in.acrossZones)} in, ${bytes(row.out.acrossZones)} out`,

@@ -1,23 +1,24 @@
-// Where a person was in each view, so that a list is as they left it when they come back.
+// Remembers the state of each view, so that a list is unchanged when the user returns to it.
 
-// By the address of a view without its parameters: the whole address, how far it was scrolled, and the link that had the focus.
+// Maps a route without parameters to its full route, scroll position and focused link.
 const visits = new Map();
 
 history.scrollRestoration = "manual";
 
 export const withoutQuery = (address) => address.split("?")[0];
 
-/// Notes the view that is about to make way for another.
+/// Saves the state of the view that is being left.
 export function rememberVisit(address) {
   visits.set(withoutQuery(address), { address, scrolled: scrollY, row: document.activeElement?.closest("[data-row]")?.getAttribute("href") });
 }
 
-/// The link to a list with the search, order and page that it had last.
+/// Returns the link to a list with its last search, sort order and page.
 export function linkBack(list) {
   return visits.get(list)?.address ?? list;
 }
 
-/// Scrolls to where the person was at this address, else to the top. Returns the row's link that had the focus, if any.
+/// Restores the scroll position for this route, or scrolls to the top. Returns the row link that had focus,
+/// if any.
 export function resumeVisit(address) {
   const visit = visits.get(withoutQuery(address));
   const isSame = visit?.address === address;

@@ -1,4 +1,4 @@
-//! Answers, and why there is none.
+//! HTTP responses and API errors.
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -9,11 +9,11 @@ use hyper::{
 use milena_admin::Error;
 use serde::Serialize;
 
-/// What a route answers.
+/// Result of a route handler.
 pub type Answer = Result<Response<Full<Bytes>>, Refusal>;
 
-/// On every answer. Scripts and styles are this page's own files alone; nothing is asked of another host, and nobody shows the
-/// page within another.
+/// Headers of every response. They allow only the console's own scripts and styles, and block requests to
+/// other hosts and framing.
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
@@ -26,22 +26,22 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
-/// Why a request is not answered.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The kind of it.
+    /// HTTP status.
     pub status: StatusCode,
-    /// What a person reads.
+    /// Message shown to the user.
     pub text: String,
 }
 
 impl Refusal {
-    /// Of that kind, with that text.
+    /// Creates an error with the given status and message.
     pub fn new(status: StatusCode, text: impl Into<String>) -> Refusal {
         Refusal { status, text: text.into() }
     }
 
-    /// The request makes no sense.
+    /// Creates a 400 Bad Request error.
     pub fn wrong(text: impl Into<String>) -> Refusal {
         Refusal::new(StatusCode::BAD_REQUEST, text)
     }
@@ -54,7 +54,7 @@ impl From<Error> for Refusal {
             Error::Login { .. } => StatusCode::UNAUTHORIZED,
             Error::Refused { .. } if is_forbidden => StatusCode::FORBIDDEN,
             Error::Refused { .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,
-            // Not 401, which would log the person out of a cluster that has let them in.
+            // A 401 would log the user out, although the cluster accepted their credentials.
             Error::Registry { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
             Error::Missing(_) | Error::Registry { status: 404, .. } => StatusCode::NOT_FOUND,
             _ => StatusCode::BAD_GATEWAY,
@@ -70,7 +70,7 @@ impl From<Refusal> for Response<Full<Bytes>> {
     }
 }
 
-/// Plain data as JSON.
+/// Returns an uncacheable JSON response.
 pub fn json(told: &impl Serialize) -> Answer {
     let body = serde_json::to_vec(told)
         .map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
@@ -79,12 +79,12 @@ pub fn json(told: &impl Serialize) -> Answer {
     Ok(response)
 }
 
-/// Nothing but reading is served there.
+/// Returns 405 Method Not Allowed.
 pub fn wrong_method() -> Response<Full<Bytes>> {
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "GET is served here").into()
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported").into()
 }
 
-/// An answer with what every answer has.
+/// Builds a response with the security headers.
 pub fn respond(status: StatusCode, kind: &'static str, body: Bytes) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;

@@ -1,4 +1,4 @@
-//! What is asked: the parameters of an address, or the body of a change.
+//! Parses the query parameters, credentials and body of an API request.
 
 use std::{collections::BTreeMap, error::Error, str::FromStr};
 
@@ -10,23 +10,23 @@ use serde::de::DeserializeOwned;
 
 use crate::{Credentials, answer::Refusal};
 
-/// A record of the usual `max.message.bytes`, written as JSON with every byte escaped.
+/// Maximum body size in bytes. Fits a record of the default `max.message.bytes` with every byte JSON-escaped.
 const MAX_BODY: usize = 8 << 20;
 /// Maximum number of JSON tokens in a body. Parsed, a token takes up to a hundred times its length.
 const MAX_BODY_TOKENS: usize = 20_000;
 
-/// A request that was read.
+/// A fully read API request.
 pub struct Call {
-    /// GET reads, POST changes.
+    /// GET for reads, POST for changes.
     pub method: Method,
-    /// Its headers.
+    /// Request headers.
     pub headers: HeaderMap,
     query: BTreeMap<String, String>,
     body: Bytes,
 }
 
 impl Call {
-    /// Reads a request whole. `memory_bytes` lowers the limit for its body.
+    /// Reads the whole request. `memory_bytes` lowers the limit for its body.
     pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<Call, Refusal>
     where
         B: Body<Data = Bytes>,
@@ -37,19 +37,20 @@ impl Call {
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         let limit = MAX_BODY.min(memory_bytes);
         let unread =
-            || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("at most {limit} bytes are read"));
-        // What takes the body in fails by its size, or because the browser has gone.
+            || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body exceeds {limit} bytes"));
+        // Reading fails only if the body is too large or the browser has disconnected.
         let body = Limited::new(Box::pin(body), limit).collect().await.map_err(|_| unread())?.to_bytes();
         Ok(Call { method: head.method, headers: head.headers, query, body })
     }
 
-    /// What the person has logged in with.
+    /// Returns the credentials in the `Authorization` header.
     pub fn credentials(&self) -> Option<Credentials> {
         let (scheme, value) = self.headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
         match (scheme, value.trim()) {
             (_, "") => None,
             ("Bearer", token) => Some(Credentials::Token(token.to_owned())),
-            // Not `Basic`: a proxy's own login arrives by that scheme, and names may have colons.
+            // Not `Basic`, because an authenticating proxy may use that scheme, and usernames may contain
+            // colons.
             ("Password", encoded) => {
                 let (username, password) = serde_json::from_slice(&STANDARD.decode(encoded).ok()?).ok()?;
                 Some(Credentials::Password { username, password })
@@ -58,33 +59,33 @@ impl Call {
         }
     }
 
-    /// A parameter, none where it is empty.
+    /// Returns a query parameter, or `None` if it is missing or empty.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// A parameter that has to be there.
+    /// Returns a required query parameter.
     pub fn need(&self, name: &str) -> Result<&str, Refusal> {
         self.get(name).ok_or_else(|| Refusal::wrong(format!("{name} is missing")))
     }
 
-    /// A parameter that is a number, or of another simple kind.
+    /// Parses an optional query parameter.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
-        let wrong = |text| Refusal::wrong(format!("{name}: {text:?} is no number that fits here"));
+        let wrong = |text| Refusal::wrong(format!("{name}: {text:?} is not a valid number"));
         self.get(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
     }
 
-    /// Which part of a long list is wanted: how many are passed over, and how many shown.
+    /// Returns the requested page of a list as offset and length.
     pub fn window(&self) -> Result<(usize, usize), Refusal> {
         Ok((self.number("from")?.unwrap_or(0), self.count()?))
     }
 
-    /// How many are shown.
+    /// Returns the requested page size.
     pub fn count(&self) -> Result<usize, Refusal> {
         Ok(self.number("count")?.unwrap_or(50).min(500))
     }
 
-    /// The body, which is JSON.
+    /// Parses the body as JSON.
     pub fn body<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
         if milena_schemas::count_json_tokens(&self.body) > MAX_BODY_TOKENS {
             let text = format!("the body has more than {MAX_BODY_TOKENS} JSON keys and values");

@@ -1,4 +1,4 @@
-//! What changes the cluster, where that is switched on.
+//! Routes that modify the cluster. They require `milena.page.changes=true`.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ struct MakeTopic {
 struct Restore {
     /// Id of the deleted topic.
     id: String,
-    /// The name that it gets.
+    /// Name to restore the topic under.
     name: String,
 }
 
@@ -48,7 +48,7 @@ struct AddPartitions {
 struct ChangeSetting {
     topic: String,
     name: String,
-    /// None: as the cluster says.
+    /// `None` reverts to the cluster default.
     value: Option<String>,
 }
 
@@ -59,7 +59,7 @@ struct Produce {
     key: Option<String>,
     value: Option<String>,
     headers: Vec<(String, String)>,
-    /// Whether key and value are written as they are, whatever schemas the topic has.
+    /// Whether to write key and value without encoding them with the topic's schemas.
     #[serde(default)]
     raw: bool,
 }
@@ -69,7 +69,7 @@ struct SendAgain {
     topic: String,
     partition: i32,
     offset: i64,
-    /// The topic that gets the copy.
+    /// Destination topic.
     to: String,
 }
 
@@ -78,7 +78,7 @@ struct SkipRecord {
     group: String,
     topic: String,
     partition: i32,
-    /// What the group had committed when the person looked.
+    /// Committed offset that the user saw. The request fails if it has changed.
     committed: i64,
     /// The offset of the record.
     offset: i64,
@@ -88,21 +88,21 @@ struct SkipRecord {
 struct ChangeQuota {
     of: String,
     name: String,
-    /// None: no limit.
+    /// `None` removes the limit.
     value: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct ResetOffsets {
     group: String,
-    /// None: all that the group reads.
+    /// `None` means all topics of the group.
     topic: Option<String>,
-    /// None: all of the topic.
+    /// `None` means all partitions of the topic.
     partition: Option<i32>,
     to: ResetTo,
     /// A time or an offset.
     at: Option<i64>,
-    /// Whether nothing is changed yet.
+    /// Whether this is a dry run.
     preview: bool,
 }
 
@@ -115,7 +115,7 @@ enum ResetTo {
     Offset,
 }
 
-/// Makes one change. All that was known of the cluster is asked anew after it.
+/// Handles a POST request, then invalidates the session's caches.
 pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
     let answer = match route {
         "topics" => make_topic(session, call.body()?).await,
@@ -127,7 +127,7 @@ pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
         "skip" => skip_record(session, call.body()?).await,
         "quotas" => change_quota(session, call.body()?).await,
         "offsets" => reset_offsets(session, call.body()?).await,
-        _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("nothing is changed at /api/{route}"))),
+        _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),
     };
     session.forget().await;
     answer
@@ -151,7 +151,7 @@ async fn make_topic(session: &Session, asked: MakeTopic) -> Answer {
 async fn restore(session: &Session, asked: Restore) -> Answer {
     let deleted = session.deleted().await?;
     let topic = deleted.iter().find(|topic| topic.id == asked.id).cloned();
-    let gone = || Refusal::new(StatusCode::NOT_FOUND, "this topic can no longer be brought back");
+    let gone = || Refusal::new(StatusCode::NOT_FOUND, "this topic can no longer be restored");
     let (topic, cluster) = (topic.ok_or_else(gone)?, session.cluster().await?.clone());
     aside(async move || cluster.restore_topic(&topic, &asked.name).await).await?;
     answer::json(&json!({}))
@@ -163,7 +163,7 @@ async fn add_partitions(session: &Session, asked: AddPartitions) -> Answer {
     answer::json(&json!({}))
 }
 
-/// Does something on a thread of its own. The compiler cannot show of these two that they may change threads.
+/// Runs a future on a blocking thread, for admin calls whose futures the compiler cannot prove to be `Send`.
 async fn aside<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), Refusal>
 where
     F: Future<Output = milena_admin::Result<()>>,
@@ -203,10 +203,10 @@ async fn produce(session: &Session, asked: Produce) -> Answer {
     write_record(session, &asked.topic, &record).await
 }
 
-/// Copies a record within the broker, byte for byte: the browser may have seen only its beginning.
+/// Copies a record byte for byte on the server, because the browser may have only a truncated version.
 async fn send_again(session: &Session, asked: SendAgain) -> Answer {
     let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
-    // Its producer may choose partitions in another way than this page does.
+    // Keep the partition, because the original producer may use a different partitioner.
     let partition = (asked.to == asked.topic).then_some(asked.partition);
     let record =
         NewRecord { partition, timestamp: None, key: old.key, value: old.value, headers: old.headers };
@@ -234,13 +234,13 @@ async fn reset_offsets(session: &Session, asked: ResetOffsets) -> Answer {
     let topics: Vec<&str> = asked.topic.as_deref().into_iter().collect();
     let mut changes = cluster.plan_reset(&asked.group, &topics, destination).await?;
     if let Some(partition) = asked.partition {
-        let topic =
-            asked.topic.as_ref().ok_or_else(|| Refusal::wrong("choose the topic of that partition"))?;
+        let topic = asked
+            .topic
+            .as_ref()
+            .ok_or_else(|| Refusal::wrong("select a topic to reset a single partition"))?;
         changes.retain(|change| change.partition == partition);
         if changes.is_empty() {
-            return Err(Refusal::wrong(format!(
-                "topic {topic} has no partition {partition} that a broker leads"
-            )));
+            return Err(Refusal::wrong(format!("topic {topic} has no partition {partition} with a leader")));
         }
     }
     if !asked.preview {
@@ -257,7 +257,7 @@ async fn skip_record(session: &Session, asked: SkipRecord) -> Answer {
     if changes.is_empty() {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
-            "the group no longer stands at this record: nothing was skipped",
+            "the group's committed offset has changed; nothing was skipped",
         ));
     }
     cluster.reset(&asked.group, &changes).await?;

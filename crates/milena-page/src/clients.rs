@@ -1,4 +1,4 @@
-//! Clients: their connections, their open transactions and their quotas.
+//! Routes for client connections, open transactions and quotas.
 
 use milena_admin::ConnectedClient;
 use serde_json::json;

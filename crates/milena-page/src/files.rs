@@ -1,4 +1,4 @@
-//! The files of the page, as they lie in `assets`: nothing builds them.
+//! Serves the static files in `assets`, which are embedded without a build step.
 
 use std::{
     collections::hash_map::DefaultHasher,
@@ -23,7 +23,7 @@ macro_rules! file {
     };
 }
 
-/// Name, kind and content of each.
+/// Name, content type and content of each file.
 const FILES: &[(&str, &str, &[u8])] = &[
     file!("index.html", HTML),
     file!("page.css", "text/css; charset=utf-8"),
@@ -55,14 +55,16 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("visits.js", SCRIPT),
 ];
 
-/// A file, or that the browser has it already.
+/// Returns a file, or 304 Not Modified if the browser's ETag matches.
 pub fn answer(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
     let name = match path.trim_start_matches('/') {
         "" => "index.html",
         name => name,
     };
     let Some((_, kind, content)) = FILES.iter().find(|(known, ..)| *known == name) else {
-        let text = format!("{path}: the page is at /, probes are at /livez and /readyz, metrics at /metrics");
+        let text = format!(
+            "{path} not found: the web console is at /, probes are at /livez and /readyz, metrics at /metrics"
+        );
         return Refusal::new(StatusCode::NOT_FOUND, text).into();
     };
     let mut hash = DefaultHasher::new();
@@ -72,7 +74,7 @@ pub fn answer(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
     let (status, body) =
         if has_it { (StatusCode::NOT_MODIFIED, &[][..]) } else { (StatusCode::OK, *content) };
     let mut response = respond(status, kind, Bytes::from_static(body));
-    // After an upgrade no old file is to meet a new one.
+    // Always revalidate, so that the browser does not mix old and new files after an upgrade.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if let Ok(tag) = HeaderValue::from_str(&tag) {
         response.headers_mut().insert(ETAG, tag);

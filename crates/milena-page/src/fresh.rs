@@ -1,4 +1,4 @@
-//! What was asked of the cluster a moment ago, for all that need it now.
+//! A short-lived cache for the results of admin requests.
 
 use std::{
     future::Future,
@@ -8,14 +8,14 @@ use std::{
 
 use tokio::sync::Mutex;
 
-/// Nothing is asked anew before that.
+/// Minimum lifetime of a cached value.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
-/// An answer that waited for a failover is not to stand for minutes.
+/// Maximum lifetime, so that a request slowed by a failover is not cached for minutes.
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
-/// What took long is asked so much more seldom: a page that is open all day takes a small part of a processor.
+/// Lifetime as a multiple of the time it took to load the value. This bounds the CPU cost of an open console.
 const REFRESH_REST_FACTOR: u32 = 20;
 
-/// One thing that is known of the cluster. A request that comes while it is being asked waits for that answer.
+/// A cached value. Concurrent callers share one load.
 pub struct Fresh<T>(Mutex<Option<CachedAnswer<T>>>);
 
 struct CachedAnswer<T> {
@@ -30,7 +30,7 @@ impl<T> Default for Fresh<T> {
 }
 
 impl<T> Fresh<T> {
-    /// What is known, asked anew where that is old.
+    /// Returns the cached value, and reloads it first if it has expired.
     pub async fn get<E, F: Future<Output = Result<T, E>>>(
         &self,
         ask: impl FnOnce() -> F,
@@ -47,7 +47,7 @@ impl<T> Fresh<T> {
         Ok(told)
     }
 
-    /// Forgets it: it was changed.
+    /// Invalidates the cached value.
     pub async fn forget(&self) {
         *self.0.lock().await = None;
     }

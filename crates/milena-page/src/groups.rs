@@ -1,4 +1,4 @@
-//! Groups, how far they are behind, and why.
+//! Routes for consumer groups and their lag.
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
@@ -12,10 +12,10 @@ use crate::{
     sessions::Session,
 };
 
-/// So many groups are on the overview.
+/// Maximum number of groups on the overview.
 const OVERVIEW_GROUPS: usize = 8;
 
-/// All groups by name, and how far each is in what it reads.
+/// All groups with their progress, sorted by name.
 pub type Lags = Vec<GroupDetails>;
 
 #[derive(Serialize)]
@@ -42,7 +42,7 @@ impl GroupRow<'_> {
     }
 }
 
-/// All groups, as they stood a moment ago.
+/// Returns all groups, from the cache if possible.
 pub async fn lags(session: &Session) -> Result<Arc<Lags>> {
     session.lags.get(|| ask_lags(session)).await
 }
@@ -64,7 +64,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let like = |group: &&GroupDetails| group.name.to_lowercase().contains(&wanted);
     let mut found: Vec<GroupRow<'_>> = groups.iter().filter(like).map(GroupRow::of).collect();
     match call.get("sort") {
-        // Of those that are as far behind, in the order of their names.
+        // Break ties by name.
         Some("lag") | None => found.sort_by_key(|row| (row.standing.lag, Reverse(row.group))),
         Some("behind") => found.sort_by_key(|row| (row.standing.behind_ms, Reverse(row.group))),
         Some("members") => found.sort_by_key(|row| (row.members, Reverse(row.group))),
@@ -78,7 +78,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     answer::json(&json!({ "all": groups.len(), "found": found.len(), "groups": shown, "hidden": hidden }))
 }
 
-/// Answers `/api/lagging`: the groups that stand still, then others that do not go on.
+/// Answers `/api/lagging`: stalled groups first, then other groups that are not advancing.
 pub async fn lagging(session: &Session) -> Answer {
     let groups = lags(session).await?;
     let mut rows: Vec<_> =
@@ -90,7 +90,7 @@ pub async fn lagging(session: &Session) -> Answer {
     answer::json(&json!({ "all": all, "still": still, "groups": rows }))
 }
 
-/// Answers `/api/group`: its partitions, the clients that read them, and the records at which it stands.
+/// Answers `/api/group`: the group's partitions, consumers and next unconsumed records.
 pub async fn one(session: &Session, call: &Call) -> Answer {
     #[derive(Serialize)]
     struct OneGroup<'a> {
@@ -106,7 +106,7 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
     )
 }
 
-/// Answers `/api/readers`: the groups that read a topic, and how they stand there.
+/// Answers `/api/readers`: the groups that consume a topic, with their lag on it.
 pub async fn readers(session: &Session, call: &Call) -> Answer {
     let topic = call.need("topic")?;
     let groups = lags(session).await?;

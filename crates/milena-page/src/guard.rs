@@ -1,4 +1,4 @@
-//! Keeps other pages out. A browser sends what any page asks for, and tells where that page is from.
+//! Protection against DNS rebinding and cross-site request forgery.
 
 use std::net::IpAddr;
 
@@ -6,23 +6,25 @@ use hyper::{HeaderMap, Request, StatusCode, header};
 
 use crate::answer::Refusal;
 
-/// The request names this broker: a page that has its own name lead here would otherwise read what is shown.
+/// Checks that `Host` names this broker. Otherwise a site that resolves its own name to the broker could read
+/// the API.
 pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), Refusal> {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-    // HTTP/2 and absolute addresses have it there.
+    // HTTP/2 and absolute-form requests carry the host in the URI.
     let authority = given.or_else(|| request.uri().authority().map(|authority| authority.as_str()));
     let host = host_of(authority.unwrap_or_default());
     if is_expected(host, names) {
         return Ok(());
     }
     let text = format!(
-        "{host:?} is no name that this broker knows itself by: open the page by address or as localhost, or add the name to \
-         the setting milena.page.hosts"
+        "host {host:?} is not allowed: open the web console by IP address or as localhost, or add the name to \
+         the broker config milena.page.hosts"
     );
     Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, text))
 }
 
-/// A name that leads elsewhere cannot be an address, nor end like one of this machine alone.
+/// Returns whether the host is an IP address, `localhost` or one of `names`, none of which an attacker can
+/// rebind.
 fn is_expected(host: &str, names: &[String]) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -31,7 +33,7 @@ fn is_expected(host: &str, names: &[String]) -> bool {
         || names.iter().any(|name| name.eq_ignore_ascii_case(host))
 }
 
-/// Without the port.
+/// Strips the port.
 fn host_of(authority: &str) -> &str {
     match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
@@ -39,7 +41,7 @@ fn host_of(authority: &str) -> &str {
     }
 }
 
-/// The request comes from this page itself, and from no other one that somebody has open.
+/// Checks that the request comes from the console itself, not from another site open in the browser.
 pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let own = text(header::HOST);
@@ -51,7 +53,7 @@ pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     }
     Err(Refusal::new(
         StatusCode::FORBIDDEN,
-        "changes are taken from this page alone: its Origin is the Host, its body JSON",
+        "cross-origin change rejected: Origin must match Host, and the body must be JSON",
     ))
 }
 

@@ -1,37 +1,37 @@
-//! The broker that serves the page.
+//! The interface between the console and the broker that serves it.
 
 use futures::future::BoxFuture;
 use milena_admin::Config;
 use serde::{Deserialize, Serialize};
 
-/// What the page needs of the broker that serves it.
+/// The broker that serves the console.
 pub trait Host: Send + Sync + 'static {
-    /// How somebody reaches the cluster as a Kafka client: with credentials as themselves, else anonymously.
+    /// Returns the client configuration for a user with these credentials, or for an anonymous user.
     ///
     /// # Errors
-    /// [`LogIn`]: no listener lets this person in.
+    /// [`LogIn`] if no listener accepts this kind of credentials.
     fn client(&self, credentials: Option<&Credentials>) -> Result<Config, LogIn>;
 
-    /// How people can log in.
+    /// Returns the kinds of credentials that the cluster accepts.
     fn login_ways(&self) -> LoginWays;
 
-    /// Whether the page may change the cluster.
+    /// Returns whether the console may modify the cluster.
     fn allows_changes(&self) -> bool;
 
-    /// Whether the cluster mirrors another one.
+    /// Returns whether the cluster mirrors another one.
     fn has_mirrors(&self) -> bool;
 
-    /// Bytes of the broker's memory that one answer may take.
+    /// Returns the memory that one response may use, in bytes.
     fn memory_bytes(&self) -> usize;
 
-    /// Names under which people reach this broker. Its addresses and `localhost` need not be among them.
+    /// Returns the allowed host names. IP addresses and `localhost` are always allowed.
     fn names(&self) -> Vec<String>;
 
-    /// What all brokers took and gave in the last minutes.
+    /// Returns the recent throughput of all brokers.
     fn traffic(&self) -> BoxFuture<'_, Traffic>;
 }
 
-/// What a person logs in with. It has no `Debug`, so that it gets into no log.
+/// A user's credentials. Does not implement `Debug`, so that it cannot be logged.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Credentials {
     /// A token of a ServiceAccount, or of an OAuth issuer.
@@ -45,7 +45,7 @@ pub enum Credentials {
     },
 }
 
-/// Which credentials the listeners of a cluster take.
+/// The kinds of credentials that a cluster's listeners accept.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct LoginWays {
     /// Tokens.
@@ -54,37 +54,37 @@ pub struct LoginWays {
     pub password: bool,
 }
 
-/// The person at the page has to log in first.
+/// The error that authentication is required.
 #[derive(Clone, Copy, Debug)]
 pub struct LogIn;
 
-/// Bytes a second, the newest last.
+/// Throughput samples in bytes per second, newest last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Traffic {
-    /// Seconds between two of them.
+    /// Sampling interval in seconds.
     pub seconds: u64,
-    /// Taken from producers.
+    /// Bytes per second received from producers.
     #[serde(rename = "in")]
     pub taken: Vec<u64>,
-    /// Given to consumers.
+    /// Bytes per second sent to consumers.
     #[serde(rename = "out")]
     pub given: Vec<u64>,
 }
 
 impl Traffic {
-    /// As JSON, for the page and for other brokers.
+    /// Encodes the samples as JSON, for the browser and for other brokers.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// What another broker has counted.
+    /// Decodes another broker's samples.
     #[must_use]
     pub fn decode(text: &[u8]) -> Option<Traffic> {
         serde_json::from_slice(text).ok()
     }
 
-    /// Adds what another broker has counted in the same steps.
+    /// Adds another broker's samples if they have the same interval.
     pub fn add(&mut self, other: &Traffic) {
         if other.seconds == self.seconds {
             add(&mut self.taken, &other.taken);
@@ -93,7 +93,7 @@ impl Traffic {
     }
 }
 
-/// The newest ones are of the same time, and one broker may have run for longer.
+/// Adds two series aligned at their newest samples, because one broker may have run for longer.
 fn add(all: &mut Vec<u64>, other: &[u64]) {
     let missing = other.len().saturating_sub(all.len());
     all.splice(0..0, std::iter::repeat_n(0, missing));

@@ -1,8 +1,8 @@
-//! The page on which people see how their cluster is: its files, and the answers to what it asks under `/api/`.
+//! The web console: its static files and its JSON API under `/api/`.
 //!
-//! A [`Page`] turns a request into an answer and knows no socket. To the cluster it is one more Kafka client, with the rights
-//! of the person who looks: what they may not see is not shown, because the broker does not tell it. The broker that serves
-//! the page is a [`Host`].
+//! A [`Page`] turns an HTTP request into a response; the broker that serves it, a [`Host`], owns the
+//! listener. The console reaches the cluster as an ordinary Kafka client with the user's credentials, so the
+//! brokers enforce ACLs on everything it shows or changes.
 
 mod answer;
 mod call;
@@ -33,20 +33,20 @@ pub use host::{Credentials, Host, LogIn, LoginWays, Traffic};
 use call::Call;
 use sessions::Sessions;
 
-/// The page of one broker.
+/// The web console of one broker.
 pub struct Page {
     host: Arc<dyn Host>,
     sessions: Sessions,
 }
 
 impl Page {
-    /// The page that this broker serves.
+    /// Creates the console that `host` serves.
     #[must_use]
     pub fn new(host: Arc<dyn Host>) -> Page {
         Page { host, sessions: Sessions::default() }
     }
 
-    /// Answers a request.
+    /// Handles an HTTP request.
     pub async fn answer<B>(&self, request: Request<B>) -> Response<Full<Bytes>>
     where
         B: Body<Data = Bytes>,

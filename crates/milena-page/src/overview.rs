@@ -1,4 +1,4 @@
-//! The first thing that people see: whether all is well, and how the brokers are.
+//! The overview route: cluster health and broker load.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -10,7 +10,7 @@ use crate::{
     sessions::Session,
 };
 
-/// Partitions that are listed by name.
+/// Maximum number of partitions listed individually.
 const OVERVIEW_PARTITIONS: usize = 20;
 
 #[derive(Serialize)]
@@ -18,15 +18,15 @@ const OVERVIEW_PARTITIONS: usize = 20;
 struct Overview<'a> {
     cluster_id: Option<String>,
     brokers: Vec<BrokerRow<'a>>,
-    /// Brokers that do not run.
+    /// Brokers that are down.
     away: Vec<Away>,
     topics: usize,
-    /// Whether rights keep all topics from this person.
+    /// Whether ACLs hide all topics from this user.
     topics_hidden: bool,
     partitions: usize,
     offline: usize,
     behind: usize,
-    /// Directories that are out of service or have no room left.
+    /// Number of log directories that are offline or full.
     full: usize,
     causes: Vec<Cause>,
     troubles: Vec<&'a Ailing>,
@@ -50,7 +50,7 @@ struct Away {
     load: Load,
 }
 
-/// What a broker has to do.
+/// A broker's leader count, replica count and size.
 #[derive(Clone, Copy, Default, Serialize)]
 struct Load {
     leads: usize,
@@ -85,7 +85,7 @@ pub async fn answer(session: &Session) -> Answer {
     );
     let (seen, topics, health) = (seen?, topics?, health?);
     let topics_hidden = topics.is_empty() && session.hides_topics().await?;
-    // A person may be allowed to see topics, and not the cluster's disks and moves.
+    // The user may be authorized to describe topics, but not log directories and reassignments.
     let (disks, moves) = (disks.unwrap_or_default(), moves.unwrap_or_default());
     let loads = loads(&topics, &disks);
     let load = |id| loads.get(&id).copied().unwrap_or_default();
@@ -112,7 +112,7 @@ pub async fn answer(session: &Session) -> Answer {
     })
 }
 
-/// What is not well, without partitions that only lack the replicas to which they move.
+/// Returns the unhealthy partitions, except those that only wait for replicas added by a reassignment.
 fn without_moves<'a>(ailing: &'a [Ailing], moves: &[Move]) -> Vec<&'a Ailing> {
     let coming: HashSet<(&str, i32, i32)> = moves
         .iter()
@@ -128,7 +128,7 @@ fn without_moves<'a>(ailing: &'a [Ailing], moves: &[Move]) -> Vec<&'a Ailing> {
     ailing.iter().filter(is_ill).collect()
 }
 
-/// The reasons, those of most partitions first.
+/// Returns the reasons, ordered by the number of affected partitions.
 fn causes(troubles: &[&Ailing]) -> Vec<Cause> {
     let mut causes: BTreeMap<&str, usize> = BTreeMap::new();
     for reason in troubles.iter().flat_map(|ailing| &ailing.reasons) {

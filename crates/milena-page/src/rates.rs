@@ -1,4 +1,4 @@
-//! How fast topics grow.
+//! Measures records per second by sampling end offsets.
 
 use std::{
     collections::HashMap,
@@ -8,40 +8,40 @@ use std::{
 use milena_admin::{Cluster, Place, Result, Topic};
 use tokio::sync::Mutex;
 
-/// A topic's rate is taken over no less than that, or a single record would look like many.
+/// Shortest measurement window. In a shorter one, a single record would look like a high rate.
 const MIN_SAMPLE_AGE: Duration = Duration::from_secs(2);
-/// And over no more: what is older tells nothing of now.
+/// Age at which a sample is discarded as stale.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(30);
-/// All topics at once are looked at so much more seldom than it takes.
+/// Pause between samples of all topics, as a multiple of the time that sampling took.
 const SAMPLING_REST_FACTOR: u32 = 20;
 
-/// How fast topics grow, by where they ended before.
+/// Produce rates by topic.
 #[derive(Default)]
 pub struct Rates(Mutex<Samples>);
 
 #[derive(Default)]
 struct Samples {
     topics: HashMap<String, Sample>,
-    /// When all may be looked at again.
+    /// Earliest time to sample all topics again.
     all: Option<Instant>,
 }
 
 struct Sample {
     at: Instant,
-    /// All its partitions' ends together.
+    /// Sum of the end offsets of all partitions.
     end: i64,
     rate: Option<f64>,
 }
 
 impl Rates {
-    /// Records a second of each topic that was looked at twice.
+    /// Returns records per second for each topic that was sampled at least twice.
     pub async fn known(&self) -> HashMap<String, f64> {
         let samples = self.0.lock().await;
         let known = |(topic, sample): (&String, &Sample)| Some((topic.clone(), sample.rate?));
         samples.topics.iter().filter_map(known).collect()
     }
 
-    /// Looks where these topics end now.
+    /// Samples the end offsets of these topics.
     pub async fn measure(&self, cluster: &Cluster, topics: &[&Topic], all: bool) -> Result<()> {
         let mut samples = self.0.lock().await;
         let begun = Instant::now();

@@ -1,4 +1,4 @@
-//! Records: the newest, or from a place on, and those alone that contain a text.
+//! Routes to browse, search and download records.
 
 mod data;
 mod export;
@@ -28,15 +28,15 @@ pub use export::export;
 use filter::Filter;
 use walk::{Found, Past, Walk, Way};
 
-/// Bytes of a key or value in a list: a line on a wide screen.
+/// Bytes of a key or value in a list, enough for one line on a wide screen.
 const LISTED_VALUE_BYTES: usize = 1024;
-/// Bytes of a key or value that is shown in full. The rest can be saved.
+/// Bytes of a key or value in the detail view. The rest can be downloaded.
 const OPENED_VALUE_BYTES: usize = 256 << 10;
-/// So many records are looked through before somebody is asked whether to go on.
+/// Number of records after which a search pauses until the user continues it.
 const SEARCHED_RECORDS: usize = 50_000;
-/// The same in bytes of keys and values.
+/// Bytes of keys and values after which a search pauses.
 const SEARCHED_BYTES: usize = 64 << 20;
-/// So often the same records are read at most: again each time that their schemas had to be asked for.
+/// Maximum number of reads of the same records. They are read again after missing schemas were fetched.
 const MAX_READINGS: usize = 3;
 
 #[derive(Serialize)]
@@ -50,14 +50,14 @@ struct RecordRow {
 
 #[derive(Serialize)]
 struct Records {
-    /// How many partitions the topic has.
+    /// Partition count of the topic.
     partitions: usize,
     records: Vec<RecordRow>,
-    /// How many were looked at.
+    /// Number of records scanned.
     searched: usize,
-    /// The time up to which all partitions were looked through.
+    /// Timestamp up to which all partitions were scanned.
     reached: Option<i64>,
-    /// Where to go on; none where there is no more.
+    /// Cursor for the next page, or `None` at the end.
     more: Option<String>,
 }
 
@@ -72,7 +72,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     if let Some(partition) = call.number::<i32>("partition")? {
         topic.partitions.retain(|known| known.partition == partition);
         if topic.partitions.is_empty() {
-            let text = format!("topic {} has no partition {partition} that a broker leads", topic.name);
+            let text = format!("topic {} has no partition {partition} with a leader", topic.name);
             return Err(Refusal::new(StatusCode::NOT_FOUND, text));
         }
     }
@@ -112,12 +112,12 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     answer::json(&Records { partitions, records, searched, reached, more: past.map(|past| past.to_string()) })
 }
 
-/// None where the person wants records as they are.
+/// Returns a schema decoder, or `None` if the user asked for raw records.
 fn decoder_for(cluster: &Cluster, call: &Call) -> Option<Decoder> {
     call.get("topic").filter(|_| call.get("raw").is_none()).map(|topic| Decoder::new(cluster, topic))
 }
 
-/// Where each partition is to be read from, and in which direction.
+/// Determines the direction of the scan and its start offset in each partition.
 async fn begin(
     cluster: &Cluster,
     topic: &Topic,
@@ -135,7 +135,7 @@ async fn begin(
     let times = match (from, at) {
         ("time", Some(time)) => Some(cluster.offsets(topics, Place::Time(time), true).await?),
         ("newest" | "oldest" | "time" | "offset", _) => None,
-        _ => return Err(Refusal::wrong("from is newest, oldest, time or offset")),
+        _ => return Err(Refusal::wrong("from must be newest, oldest, time or offset")),
     };
     let backwards = from == "newest";
     let way = |partition: i32| {
@@ -169,7 +169,7 @@ impl RecordRow {
     }
 }
 
-/// The record that a request names by topic, partition and offset.
+/// Reads the record that the request names by topic, partition and offset.
 async fn find(session: &Session, call: &Call) -> std::result::Result<Record, Refusal> {
     let missing = |name| Refusal::wrong(format!("{name} is missing"));
     let partition: i32 = call.number("partition")?.ok_or_else(|| missing("partition"))?;
@@ -177,7 +177,7 @@ async fn find(session: &Session, call: &Call) -> std::result::Result<Record, Ref
     record_at(session, call.need("topic")?, partition, offset).await
 }
 
-/// One record, or why it is not there.
+/// Reads one record, or fails with 404 if the offset has none.
 pub async fn record_at(
     session: &Session,
     topic: &str,
@@ -187,8 +187,8 @@ pub async fn record_at(
     let found = read(session.cluster().await?, topic, partition, offset).await?;
     found.ok_or_else(|| {
         let text = format!(
-            "partition {partition} has no record at offset {offset}: it is deleted, compacted, not written yet, or the mark of \
-             a transaction"
+            "partition {partition} has no record at offset {offset}: it was deleted or compacted, is not written yet, or is \
+             a transaction marker"
         );
         Refusal::new(StatusCode::NOT_FOUND, text)
     })
@@ -234,7 +234,7 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
     }))
 }
 
-/// Answers `/api/bytes`: the key or value of a record as it is, to be saved; with `decoded` as it is shown.
+/// Answers `/api/bytes`: the raw key or value as a download, or with `decoded` the schema-decoded form.
 pub async fn bytes(session: &Session, call: &Call) -> Answer {
     let mut record = find(session, call).await?;
     if call.get("decoded").is_some() {

@@ -1,4 +1,4 @@
-//! What can be asked under `/api/`.
+//! Routes requests under `/api/`.
 
 use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};
@@ -11,7 +11,7 @@ use crate::{
     changes, clients, groups, guard, overview, records, schemas, topic, topics, traffic,
 };
 
-/// Answers one request. Boxed, because the compiler cannot show of the bare future that it may change threads.
+/// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
 pub fn answer<'a>(page: &'a Page, route: &'a str, call: Call) -> BoxFuture<'a, Answer> {
     Box::pin(find(page, route, call))
 }
@@ -25,8 +25,7 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
     if call.method == Method::POST {
         guard::check_origin(&call.headers)?;
         if !page.host.allows_changes() {
-            let text =
-                "this page only reads: the broker setting milena.page.changes=true lets it change something";
+            let text = "the web console is read-only: set the broker config milena.page.changes=true to allow changes";
             return Err(Refusal::new(StatusCode::FORBIDDEN, text));
         }
         return changes::answer(session, route, &call).await;
@@ -36,7 +35,7 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
     }
     match route {
         "session" => {
-            // A login that fails does so here.
+            // Invalid credentials fail here, on the first connection.
             let has_schemas = session.cluster().await?.serves_registry().await;
             answer::json(&json!({
                 "schemas": has_schemas,
@@ -75,7 +74,8 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
     }
 }
 
-/// Says why a part of the overview is missing. Parts fail when brokers do, which is when the rest is needed most.
+/// Turns the failure of an overview section into data. Sections fail during outages, when the rest is needed
+/// most.
 fn missing_part(refusal: Refusal) -> Answer {
     match refusal.status {
         StatusCode::UNAUTHORIZED => Err(refusal),

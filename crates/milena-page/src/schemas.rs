@@ -1,4 +1,4 @@
-//! Subjects, their versions side by side, and what uses them.
+//! Routes for schema registry subjects, version diffs and usage.
 
 use hyper::StatusCode;
 use milena_admin::schemas::{Policy, Registry, SubjectVersion, side_by_side};
@@ -11,12 +11,12 @@ use crate::{
     sessions::Session,
 };
 
-/// So many versions of a subject are listed, the newest ones.
+/// Maximum number of versions listed per subject. The newest are kept.
 const LISTED_VERSIONS: usize = 50;
 
 async fn registry(session: &Session) -> Result<Registry, Refusal> {
-    let text = "This cluster serves you no schema registry: `schemaRegistry: {}` in a KafkaCluster switches it on, and \
-                --schemas-listen on a laptop whose port 8081 is taken.";
+    let text = "No schema registry is available. Enable it with `schemaRegistry: {}` in the KafkaCluster, or use \
+                --schemas-listen in standalone mode if port 8081 is in use.";
     session.cluster().await?.registry().await?.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, text))
 }
 
@@ -33,11 +33,11 @@ pub async fn subjects(session: &Session, call: &Call) -> Answer {
     answer::json(&json!({ "all": all, "found": found, "subjects": subjects }))
 }
 
-/// Answers `/api/subject`: its versions and their uses, and the lines of two of them, by default the last two.
+/// Answers `/api/subject`: its versions, their usage, and a diff of two versions, by default the last two.
 pub async fn one(session: &Session, call: &Call) -> Answer {
     let (name, registry) = (call.need("subject")?, registry(session).await?);
     let mut uses = registry.uses(name, LISTED_VERSIONS).await?;
-    // The schemas are worth seeing while groups cannot be.
+    // Show the schemas even if the groups cannot be loaded.
     let (topics, groups) = (session.topics().await?, lags(session).await.unwrap_or_default());
     uses.add_topics(session.cluster().await?, &registry, &topics, &groups).await;
     let numbers = registry.version_numbers(name, false).await?;
@@ -64,13 +64,12 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
     }))
 }
 
-/// Answers `/api/schema`: the subject and version that have an id, the topic's own before others.
+/// Answers `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.
 pub async fn by_id(session: &Session, call: &Call) -> Answer {
     let id: i32 = call.number("id")?.ok_or_else(|| Refusal::wrong("id is missing"))?;
     let found = registry(session).await?.versions_with_id(id).await?;
     let own = found.iter().find(|it| Some(it.subject.as_str()) == call.get("subject"));
-    let gone = || {
-        Refusal::new(StatusCode::NOT_FOUND, format!("no subject that you may see has schema {id} any more"))
-    };
+    let gone =
+        || Refusal::new(StatusCode::NOT_FOUND, format!("schema {id} is not in any subject that you can see"));
     answer::json(own.or(found.first()).ok_or_else(gone)?)
 }

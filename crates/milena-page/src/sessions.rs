@@ -1,4 +1,4 @@
-//! The people at the page, and what was asked of the cluster for them.
+//! Per-user sessions, each with a cluster connection and cached responses.
 
 use std::{
     collections::HashMap,
@@ -12,12 +12,12 @@ use tokio::sync::OnceCell;
 
 use crate::{Credentials, Host, answer::Refusal, fresh::Fresh, groups::Lags, rates::Rates};
 
-/// People at a time. Each has a connection or two, and the list of topics in memory.
+/// Maximum number of sessions. Each holds a few connections and the topic list.
 const MAX_SESSIONS: usize = 32;
-/// A person that has not asked for so long has closed the page.
+/// Idle time after which a session is closed.
 const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The people at the page, by their credentials.
+/// Open sessions, by credentials.
 #[derive(Clone, Default)]
 pub struct Sessions(Arc<Mutex<HashMap<Option<Credentials>, SessionEntry>>>);
 
@@ -26,7 +26,7 @@ struct SessionEntry {
     used: Instant,
 }
 
-/// Somebody's way to the cluster, and what they were told a moment ago.
+/// One user's cluster connection and caches.
 pub struct Session {
     config: Config,
     cluster: OnceCell<Cluster>,
@@ -34,17 +34,17 @@ pub struct Session {
     health: Fresh<Health>,
     disks: Fresh<Vec<LogDir>>,
     deleted: Fresh<Vec<DeletedTopic>>,
-    /// How far each group is behind.
+    /// Lag of all groups.
     pub lags: Fresh<Lags>,
-    /// The records at which groups stand.
+    /// Tracks the record at which each group is waiting.
     pub group_watch: tokio::sync::Mutex<GroupWatch>,
     hides_topics: OnceCell<bool>,
-    /// How fast topics grow.
+    /// Produce rates by topic.
     pub rates: Rates,
 }
 
 impl Sessions {
-    /// The session of the person with these credentials.
+    /// Returns the session for these credentials, and creates it if needed.
     pub fn of(
         &self,
         host: &dyn Host,
@@ -68,7 +68,7 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Closes connections of people that have gone. Ends with the last one: a page that nobody has open costs nothing.
+    /// Closes idle sessions. Exits after the last one, so that an unused console costs nothing.
     async fn forget_the_gone(self) {
         loop {
             tokio::time::sleep(SESSION_IDLE_TIMEOUT / 2).await;
@@ -98,42 +98,43 @@ impl Session {
         }
     }
 
-    /// The cluster, to which the first request connects.
+    /// Returns the admin client, which connects on first use.
     pub async fn cluster(&self) -> Result<&Cluster> {
         self.cluster.get_or_try_init(|| Cluster::connect(self.config.clone())).await
     }
 
-    /// All topics by name.
+    /// Returns all topics, sorted by name.
     pub async fn topics(&self) -> Result<Arc<Vec<Topic>>> {
         let cluster = self.cluster().await?;
         self.topics.get(|| cluster.topics()).await
     }
 
-    /// Whether rights keep topics from this person. It is asked once, because the broker notes each refusal in its trail.
+    /// Returns whether ACLs hide topics from this user. Checked only once, because each denial is written to
+    /// the audit log.
     pub async fn hides_topics(&self) -> Result<bool> {
         let cluster = self.cluster().await?;
         Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)
     }
 
-    /// Partitions that are not well.
+    /// Returns the health of all partitions.
     pub async fn health(&self) -> Result<Arc<Health>> {
         let cluster = self.cluster().await?;
         self.health.get(|| cluster.health()).await
     }
 
-    /// Sizes of logs and room on disks.
+    /// Returns log sizes and free disk space.
     pub async fn disks(&self) -> Result<Arc<Vec<LogDir>>> {
         let cluster = self.cluster().await?;
         self.disks.get(|| cluster.log_dirs()).await
     }
 
-    /// Deleted topics that can be brought back.
+    /// Returns the soft-deleted topics.
     pub async fn deleted(&self) -> Result<Arc<Vec<DeletedTopic>>> {
         let cluster = self.cluster().await?;
         self.deleted.get(|| cluster.deleted_topics()).await
     }
 
-    /// Something was changed: all is asked anew.
+    /// Invalidates the caches after a change.
     pub async fn forget(&self) {
         self.topics.forget().await;
         self.health.forget().await;

@@ -1,4 +1,4 @@
-//! One topic: its partitions and its settings.
+//! Routes for one topic's partitions and configuration.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ struct PartitionRow<'a> {
     earliest: Option<i64>,
     latest: Option<i64>,
     size: Option<i64>,
-    /// Why it is not well.
+    /// Reasons why the partition is unhealthy.
     reasons: &'a [String],
 }
 
@@ -61,14 +61,14 @@ pub async fn partitions(session: &Session, call: &Call) -> Answer {
     answer::json(&json!({ "partitions": rows.collect::<Vec<_>>() }))
 }
 
-/// The topic without partitions that nobody leads, which have no offsets.
+/// Returns the topic without its leaderless partitions, whose offsets cannot be listed.
 pub fn led(topic: &Topic) -> Topic {
     let mut topic = topic.clone();
     topic.partitions.retain(|partition| partition.leader.is_some());
     topic
 }
 
-/// A setting with its numbers as people say them: `7d`, `1 GiB`.
+/// A config entry with human-readable values, such as `7d` or `1 GiB`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct SettingRow {
@@ -78,7 +78,7 @@ struct SettingRow {
     setting: Setting,
 }
 
-/// Answers `/api/settings`: the topic's own first, then others that were changed.
+/// Answers `/api/settings`: topic-level overrides first, then other non-default values.
 pub async fn settings(session: &Session, call: &Call) -> Answer {
     let topic = Resource::Topic(call.need("topic")?.to_owned());
     let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;

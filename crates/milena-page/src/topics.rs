@@ -14,14 +14,14 @@ use crate::{
 
 #[derive(Serialize)]
 struct Topics {
-    /// How many there are.
+    /// Total number of topics.
     all: usize,
-    /// How many of them are like what was searched for.
+    /// Number of topics that match the search.
     found: usize,
-    /// Whether rights keep all topics from this person.
+    /// Whether ACLs hide all topics from this user.
     hidden: bool,
     topics: Vec<TopicRow>,
-    /// Those that were deleted and can be brought back, with that in their names.
+    /// Soft-deleted topics that match the search.
     deleted: Vec<DeletedTopic>,
 }
 
@@ -32,13 +32,13 @@ struct TopicRow {
     replicas: usize,
     /// Bytes of one replica of each partition.
     size: Option<i64>,
-    /// Records a second.
+    /// Records per second.
     rate: Option<f64>,
     offline: usize,
     behind: usize,
 }
 
-/// Most deleted topics that are shown; a search finds the others.
+/// Maximum number of soft-deleted topics shown. A search finds the others.
 const MOST_DELETED: usize = 50;
 
 /// Answers `/api/topics`: one page of them.
@@ -75,7 +75,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let rates = if order == "rate" {
         rates
     } else {
-        // A partition without a leader has no end, and does not keep the others from being shown.
+        // Ignore errors, so that a leaderless partition does not break the list.
         let _ = session.rates.measure(cluster, &part, false).await;
         session.rates.known().await
     };
@@ -91,7 +91,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
             behind: number(|partition| partition.leader.is_some() && partition.is_under_replicated()),
         }
     };
-    // A cluster that keeps none has none.
+    // Not every cluster supports soft deletion.
     let deleted = deleted.unwrap_or_default();
     let deleted = deleted.iter().filter(|topic| topic.name.to_lowercase().contains(&wanted));
     answer::json(&Topics {
@@ -103,7 +103,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     })
 }
 
-/// Bytes of each topic: of the largest replica of each partition.
+/// Returns each topic's size in bytes, counting the largest replica of each partition.
 fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
     let mut largest: HashMap<(&str, i32), i64> = HashMap::new();
     for replica in disks.iter().flat_map(|dir| &dir.replicas) {
@@ -117,10 +117,10 @@ fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
     sizes
 }
 
-/// So many topics are on the overview.
+/// Maximum number of topics on the overview.
 const BUSIEST_TOPICS: usize = 5;
 
-/// Answers `/api/busiest`: the topics that take most records a second.
+/// Answers `/api/busiest`: the topics with the highest produce rate.
 pub async fn busiest(session: &Session) -> Answer {
     let (cluster, topics) = (session.cluster().await?, session.topics().await?);
     let own: Vec<&Topic> = topics.iter().filter(|topic| !topic.internal).collect();

@@ -1,4 +1,4 @@
-//! Who costs what: bytes by application and topic, and how many of them crossed zones.
+//! The traffic route: bytes by application and topic, including cross-zone bytes.
 
 use milena_admin::{TrafficBy, TrafficRow, ZoneBytes};
 use serde_json::json;
@@ -22,7 +22,7 @@ pub async fn by_application(session: &Session, call: &Call) -> Answer {
     let mut rows = counts.rows(by, |row| {
         row.application.iter().chain(&row.topic).any(|name| name.to_lowercase().contains(&wanted))
     });
-    // They come with the most bytes across zones first.
+    // The rows arrive sorted by cross-zone bytes, descending.
     rows.reverse();
     match call.get("sort") {
         Some("application") => rows.sort_by(|one, other| one.application.cmp(&other.application)),

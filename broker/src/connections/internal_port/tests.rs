@@ -29,7 +29,7 @@ use crate::testing;
 const FOLLOWER: &str = "1.00000002-0";
 const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
 
-/// Broker 0, which leads a partition that brokers 1 and 2 may follow, and its port for brokers.
+/// Broker 0 and its internal listener. It leads a partition that brokers 1 and 2 may follow.
 struct Scene {
     cluster: Arc<Embedded>,
     broker: Arc<Broker>,
@@ -64,7 +64,7 @@ impl Scene {
         self.cluster.decide().unwrap();
     }
 
-    /// It leads in an epoch of its own, whatever it was told before.
+    /// Makes broker 0 the leader in a new epoch.
     fn lead(&self) {
         let epoch = self.partition.state().leader_epoch + 1;
         let state = format!(
@@ -75,8 +75,8 @@ impl Scene {
         testing::host(&self.broker.peers, &self.partition);
     }
 
-    /// All that the protocol knows, as broker 1 says it: that it follows, and that another one leads. One such message stops a
-    /// partition.
+    /// Returns frames that claim to be from broker 1: a fetch, then notice of a newer leader, which makes the
+    /// leader step down.
     fn forged(&self) -> Vec<u8> {
         let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 };
         let (topic, epoch) = (self.partition.topic_id, self.partition.state().leader_epoch);
@@ -96,7 +96,7 @@ impl Scene {
         TcpStream::connect((std::net::Ipv4Addr::from(LOOPBACK), self.port)).await.unwrap()
     }
 
-    /// A process with that key, which says that it is `from`, before anything is answered.
+    /// Connects with `key` and authenticates as `from`.
     async fn present(&self, key: &KeyPair, from: Member) -> io::Result<TlsStream<TcpStream>> {
         let connector = tokio_rustls::TlsConnector::from(Tls::new(key).unwrap().client);
         let mut stream = connector.connect(Tls::server_name().unwrap(), self.connect().await).await?;
@@ -117,10 +117,10 @@ fn frame(bytes: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Says that, and answers what comes until the other side hangs up.
+/// Sends `said` and returns everything received until the peer closes the connection.
 async fn hear(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> Vec<u8> {
     let mut heard = Vec::new();
-    // The other side may have hung up already.
+    // The peer may have closed the connection already.
     let _ = stream.write_all(said).await;
     let _ = stream.flush().await;
     let _ = timeout(TEST_TIMEOUT, stream.read_to_end(&mut heard)).await.expect("it hangs up");
@@ -153,13 +153,13 @@ async fn a_stranger_learns_nothing_and_changes_nothing() {
     };
     tokio::join!(refused, operator, plain);
     assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
-    // Brokers ask no questions, and none speaks for another.
+    // A broker can neither impersonate another broker nor send operator queries.
     let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
     assert!(hear(broker_2, &scene.forged()).await.is_empty());
     let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
     assert!(hear(broker_2, &question).await.is_empty());
     assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
-    // From broker 1 itself the same is believed.
+    // The same frames are accepted from broker 1 itself.
     let broker_1 = scene.present(&new, Member::Broker(1)).await.unwrap();
     let follows = tokio::spawn({
         let said = scene.forged();
@@ -183,7 +183,7 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
             begun.elapsed()
         };
         let (operator, took) = tokio::join!(scene.present(&key, Member::Operator), is_told);
-        // On a machine that stands still the key comes later than a broker waits for it.
+        // On a stalled machine, the key may arrive after the broker has stopped waiting for it.
         if operator.is_ok() || took < Duration::from_secs(2) {
             break operator.unwrap();
         }
@@ -192,7 +192,7 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     operator.flush().await.unwrap();
     let answer = read_frame(&mut operator, 1024).await.unwrap();
     assert_eq!(known_states::Response::decode(&answer).unwrap().broker, 0);
-    // Another operator works by now.
+    // Another operator replica takes over.
     let next = KeyPair::generate().unwrap().public();
     scene.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, scene.keys[0].public()))) });
     assert!(hear(operator, &[]).await.is_empty());
@@ -216,7 +216,7 @@ async fn brokers_that_are_to_encrypt_do() {
     let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
     let config = [("security.inter.broker.protocol".to_owned(), "SSL".into())].into();
     let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
-    // One end that wants it is enough.
+    // It is enough that one side requires encryption.
     scene.broker.node.set_config(Arc::new(config));
     assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
 }
@@ -237,7 +237,7 @@ async fn brokers_encrypt_where_clients_do_unless_a_setting_says_otherwise() {
     assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
 }
 
-/// A follower on the port of clients, from that address of this machine.
+/// Connects a follower to the client port from the given local address.
 async fn calls_from(scene: &Scene, address: [u8; 4]) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
     let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();
     let socket = TcpSocket::new_v4().unwrap();
@@ -253,20 +253,20 @@ async fn a_broker_of_the_first_release_is_served_from_its_address_while_it_runs_
     let scene = Scene::new().await;
     let refused = |ended: io::Result<()>| ended.unwrap_err().kind() == io::ErrorKind::PermissionDenied;
     let (stream, ended) = calls_from(&scene, LOOPBACK).await;
-    assert!(refused(ended.await.unwrap()), "there is no roll");
+    assert!(refused(ended.await.unwrap()), "no rolling upgrade is in progress");
     assert!(hear(stream, &[]).await.is_empty());
 
     scene.register(1, BrokerInfo { pod_ip: Some("127.0.0.1".into()), ..info(None) });
     let (stream, ended) = calls_from(&scene, [127, 0, 0, 2]).await;
-    assert!(refused(ended.await.unwrap()), "a stranger");
+    assert!(refused(ended.await.unwrap()), "unknown address");
     assert!(hear(stream, &[]).await.is_empty());
     let (mut stream, ended) = calls_from(&scene, LOOPBACK).await;
     assert!(!read_frame(&mut stream, 64).await.unwrap().is_empty(), "it is welcome");
     until("it follows", || scene.broker.peers.replication.has_session(1));
 
-    // The next release has taken its place.
+    // Broker 1 is upgraded.
     scene.register(1, info(Some((1, scene.keys[1].public()))));
     ended.await.unwrap().unwrap();
     let (_stream, ended) = calls_from(&scene, LOOPBACK).await;
-    assert!(refused(ended.await.unwrap()), "the roll is over");
+    assert!(refused(ended.await.unwrap()), "the rolling upgrade is over");
 }

@@ -29,13 +29,13 @@ const UNSUPPORTED: i16 = 33;
 const ILLEGAL: i16 = 34;
 const FAILED: i16 = 58;
 
-/// A broker that knows alice, whose password is `secret`, and bob, whose is `hidden`.
+/// A broker with the users alice (password `secret`) and bob (password `hidden`).
 struct Scene {
     broker: Arc<Broker>,
     _folder: TempDir,
 }
 
-/// A client of it.
+/// A client connection.
 struct Client(Connection);
 
 impl Scene {
@@ -54,7 +54,7 @@ impl Scene {
         Scene { broker, _folder: folder }
     }
 
-    /// A client of a listener with that `authentication`.
+    /// Connects to a listener with the given `authentication`.
     async fn connect(&self, authentication: Value) -> Client {
         let listener: ServedListener =
             serde_json::from_value(json!({"name": "test", "port": 9, "authentication": authentication}))
@@ -78,7 +78,7 @@ impl Client {
         let _ = AsyncWriteExt::write_all(&mut self.0, &[&length, frame].concat()).await;
     }
 
-    /// The next frame, or none where the broker has closed the connection.
+    /// Returns the next frame, or `None` if the broker closed the connection.
     async fn receive(&mut self) -> Option<Bytes> {
         let mut frame = vec![0; usize::try_from(self.0.read_i32().await.ok()?).unwrap()];
         self.0.read_exact(&mut frame).await.ok()?;
@@ -100,7 +100,7 @@ impl Client {
         Some(R::Response::decode(&mut answer, version).unwrap())
     }
 
-    /// Names a mechanism; the error code and the mechanisms that there are.
+    /// Sends SaslHandshake and returns the error code and the supported mechanisms.
     async fn choose(&mut self, mechanism: &'static str) -> (i16, Vec<String>) {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let answer = self.ask(1, &request).await.unwrap();
@@ -130,7 +130,7 @@ async fn who_knows_his_password_is_served() {
     let answer = client.prove(b"\0alice\0secret").await;
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
     assert!(client.is_served().await);
-    // The session does not end, so there is nothing to log in for again.
+    // The session never expires, so re-authentication is not allowed.
     assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
     assert!(client.is_served().await);
 }
@@ -180,7 +180,7 @@ async fn nothing_else_is_answered_before_the_login() {
     assert!(!scene.connect(plain()).await.is_served().await);
     let mut client = scene.connect(plain()).await;
     client.choose("PLAIN").await;
-    assert!(!client.is_served().await, "half a login");
+    assert!(!client.is_served().await, "authentication is incomplete");
     for garbage in [&b""[..], b"\0", b"\x60\x82garbage", &[0xff; 300]] {
         let mut client = scene.connect(plain()).await;
         client.send(garbage).await;
@@ -217,13 +217,13 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
         assert!(client.is_served().await);
         let asked = Instant::now();
         let code = client.choose("PLAIN").await.0;
-        // Where the machine has stood still for a second, it may log in once more.
+        // If the machine stalled for a second, another re-authentication is allowed.
         if code != 0 || begun.elapsed() < Duration::from_secs(1) {
             break code;
         }
         begun = asked;
     };
-    assert_eq!(code, ILLEGAL, "not so often");
+    assert_eq!(code, ILLEGAL, "re-authentication is rate limited");
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(client.choose("PLAIN").await.0, 0);
     let answer = client.prove(b"\0bob\0hidden").await;
@@ -250,11 +250,11 @@ async fn strangers_have_little_time_and_few_places() {
     let mut first = scene.connect(plain()).await;
     assert!(first.ask(3, &versions()).await.is_some());
     let mut second = scene.connect(plain()).await;
-    assert_eq!(first.receive().await, None, "another one has its place");
+    assert_eq!(first.receive().await, None, "evicted by a newer connection");
     second.choose("PLAIN").await;
     assert_eq!(second.prove(b"\0alice\0secret").await.error_code, 0);
     let _third = scene.connect(plain()).await;
-    assert!(second.is_served().await, "who has logged in needs none");
+    assert!(second.is_served().await, "authenticated connections are not evicted");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,7 +30,7 @@ async fn connect(port: u16) -> io::Result<Connection> {
     Connection::open("127.0.0.1", port, TEST_TIMEOUT).await
 }
 
-/// A connection, once that port is open.
+/// Connects, retrying until the port is open.
 async fn patiently(port: u16) -> Connection {
     let connected = async {
         loop {
@@ -77,14 +77,14 @@ async fn listeners_are_opened_changed_and_closed_while_the_others_go_on() {
     let before = encrypted(free, &old_authority).await.unwrap();
     assert!(answers(&before).await && answers(&plain).await);
 
-    // A new certificate: for who comes from now on.
+    // A new certificate applies to new connections only.
     let (new, new_authority) = certificate();
     want(vec![ListenerState::plain(first), with_tls(new.clone())]);
     let renewed = async { while encrypted(free, &new_authority).await.is_err() {} };
     tokio::time::timeout(TEST_TIMEOUT, renewed).await.unwrap();
     assert!(answers(&before).await);
 
-    // The port in plain text goes, with its connections.
+    // Removing the plaintext listener closes its connections.
     want(vec![with_tls(new)]);
     let closed = async { while answers(&plain).await || connect(first).await.is_ok() {} };
     tokio::time::timeout(TEST_TIMEOUT, closed).await.unwrap();

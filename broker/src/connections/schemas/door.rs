@@ -1,5 +1,5 @@
-//! The way in at the registry's port. It has no security of its own: it takes the clients that the Kafka listeners take,
-//! with their certificates and logins.
+//! TLS and authentication for the schema registry. It has no security configuration of its own: it uses the
+//! certificates and authentication methods of the Kafka listeners.
 
 use std::{
     io,
@@ -18,22 +18,22 @@ use tokio::time::{sleep, timeout};
 
 use crate::{broker::Broker, login::http::Shown};
 
-/// The first byte of a TLS handshake. No method of HTTP begins with it.
+/// First byte of a TLS handshake. No HTTP method starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// A client that has connected has so long to say something.
+/// Time limit for a new connection's first byte.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(20);
-/// A connection's login is checked again after so long.
+/// Time after which a connection's credentials are checked again.
 const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The listeners at one moment.
+/// Security configuration derived from one version of the Kafka listeners.
 pub struct Door {
-    /// What it was made from.
+    /// The listeners that it was derived from.
     served: Option<Arc<ServedListeners>>,
     listeners: Vec<ServedListener>,
     tls: Option<Arc<ServerConfig>>,
 }
 
-/// The door of now, made anew when the listeners change.
+/// Caches the current configuration, and rebuilds it when the listeners change.
 #[derive(Default)]
 pub struct Doors(Mutex<Option<Arc<Door>>>);
 
@@ -58,7 +58,7 @@ impl Door {
         let clients =
             door.certifying().and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
         let shown = door.listeners.iter().find_map(|listener| listener.tls.as_ref());
-        // The control plane has tried them already.
+        // The control plane has already validated the certificates.
         door.tls = shown.and_then(|tls| {
             server_config_with_optional_client_auth(
                 tls.certificate.as_bytes(),
@@ -70,8 +70,8 @@ impl Door {
         door
     }
 
-    /// The first listener that takes certificates. One alone counts: the rules of one listener must not name the users of
-    /// another's authorities.
+    /// Returns the first mTLS listener. Only one is used, because one listener's principal mapping rules must
+    /// not apply to certificates from another listener's CAs.
     fn certifying(&self) -> Option<&ServedListener> {
         let takes = |it: &&ServedListener| {
             it.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls)
@@ -79,7 +79,7 @@ impl Door {
         self.listeners.iter().find(takes)
     }
 
-    /// Holds the handshake with a client that begins one.
+    /// Performs the TLS handshake if the client starts one.
     pub async fn admit(&self, connection: Connection, node: &Node) -> io::Result<Connection> {
         if timeout(FIRST_BYTE_TIMEOUT, connection.peek_byte()).await?? != TLS_HANDSHAKE {
             return Ok(connection);
@@ -87,7 +87,7 @@ impl Door {
         let config = self
             .tls
             .as_ref()
-            .ok_or_else(|| io::Error::other("https is asked for, and no listener has TLS"))?;
+            .ok_or_else(|| io::Error::other("the client uses HTTPS, but no listener has TLS"))?;
         let accepted = node.limits.handshakes.accept(connection, config).await;
         accepted.inspect_err(|_| {
             node.metrics.failed_handshakes.inc();
@@ -95,16 +95,16 @@ impl Door {
     }
 }
 
-/// The other end of a connection.
+/// A connected client.
 pub struct Visitor {
     peer: Arc<Peer>,
     is_encrypted: bool,
-    /// The door as it was at the handshake.
+    /// The configuration at the time of the handshake.
     entered_by: Arc<Door>,
     login: Mutex<Option<Login>>,
 }
 
-/// A login, which holds while the client shows the same, and listeners and users stay as they are.
+/// A cached authentication, valid while the header, the listeners and the users are unchanged.
 struct Login {
     authorization: Option<Vec<u8>>,
     door: Arc<Door>,
@@ -119,7 +119,7 @@ impl Visitor {
         Visitor { peer, is_encrypted, entered_by, login: Mutex::default() }
     }
 
-    /// The user that sends a request with that header `Authorization`.
+    /// Authenticates a request with the given `Authorization` header.
     pub async fn log_in(
         &self,
         broker: &Broker,
@@ -180,7 +180,7 @@ impl Visitor {
                     admitted.lifetime.unwrap_or(LOGIN_LIFETIME).min(LOGIN_LIFETIME),
                 ))
             }
-            // Many clients show nothing until they are asked to.
+            // Not counted as a failure, because many clients send credentials only after a 401.
             Err(denied) if authorization.is_none() && !has_certificate => Err(denied),
             Err(denied) => {
                 let named =
@@ -190,7 +190,7 @@ impl Visitor {
                     mechanism,
                     &denied,
                 );
-                // At a time that says nothing of how long the check has taken.
+                // Respond at a fixed time, so that the delay does not reveal how long the check took.
                 delay.await;
                 Err(denied)
             }

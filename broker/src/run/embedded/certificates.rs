@@ -1,5 +1,5 @@
-//! What brokers on a laptop show clients: the user's certificate, read again when its file changes, or one of an authority that
-//! is made for this data directory, to try things out.
+//! Server certificates in standalone mode: the user's own, reloaded when the files change, or one issued by a
+//! test CA that is generated in the data directory.
 
 use std::{
     fs::{self, OpenOptions},
@@ -12,26 +12,26 @@ use milena_certificates::{Authority, Issued};
 
 use crate::cli::Cli;
 
-/// The authority's certificate, for clients.
+/// File name of the CA certificate, which clients trust.
 const CERTIFICATE: &str = "ca.crt";
-/// Its key, for nobody.
+/// File name of the CA's private key.
 const KEY: &str = "ca.key";
-/// Largest file that is read, in bytes.
+/// Maximum size of a PEM file in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;
 
 /// Certificates of a process.
 pub struct Certificates {
     given: Option<(PathBuf, PathBuf)>,
-    /// Folder of the authority.
+    /// Directory of the CA.
     dir: PathBuf,
-    /// By what clients call this machine.
+    /// Subject alternative names.
     names: Vec<String>,
     authority: Option<Authority>,
     issued: Option<Issued>,
 }
 
 impl Certificates {
-    /// Those that the command line names, else those of the authority in the first data directory.
+    /// Uses the certificate from the command line, or else the CA in the main data directory.
     ///
     /// # Errors
     /// No data directory is named.
@@ -51,10 +51,10 @@ impl Certificates {
         Ok(Certificates { given, dir, names: all, authority: None, issued: None })
     }
 
-    /// The certificate of now and its key.
+    /// Returns the current certificate and key.
     ///
     /// # Errors
-    /// A file cannot be read, or the authority cannot be made.
+    /// A file cannot be read, or the CA cannot be created.
     pub fn current(&mut self, now: i64) -> Result<(String, String), String> {
         if let Some((certificate, key)) = &self.given {
             return Ok((read(certificate)?, read(key)?));
@@ -69,11 +69,11 @@ impl Certificates {
         Ok(pair)
     }
 
-    /// Authorities from which clients' certificates may be: those of that file, and the one that is made here. That is there
-    /// even if no broker shows a certificate of it, unless there is a file.
+    /// Returns the CAs trusted for client certificates: those in `truststore`, and the generated CA. Without
+    /// a truststore, the CA is generated even if no server certificate needs it.
     ///
     /// # Errors
-    /// The file cannot be read, or the authority cannot be made.
+    /// The file cannot be read, or the CA cannot be created.
     pub fn client_authorities(&mut self, truststore: Option<&Path>, now: i64) -> Result<String, String> {
         let given = truststore.map(read).transpose()?.unwrap_or_default();
         if self.authority.is_none() && truststore.is_none() {
@@ -83,22 +83,18 @@ impl Certificates {
         Ok(format!("{given}\n{own}"))
     }
 
-    /// By which file clients trust what is shown, where that was made here.
+    /// Returns the path of the CA certificate if the generated CA issued the server certificate.
     pub fn authority_file(&self) -> Option<PathBuf> {
         self.issued.is_some().then(|| self.dir.join(CERTIFICATE))
     }
 
-    /// The authority of this data directory; a new one where there is none, or where it has ended.
+    /// Opens the data directory's CA. Creates it if it is missing, and renews it if it is due.
     fn open_authority(&self, now: i64) -> Result<Authority, String> {
         let (certificate, key) = (self.dir.join(CERTIFICATE), self.dir.join(KEY));
-        let failed =
-            |error: io::Error| format!("cannot keep an authority in {}: {error}", self.dir.display());
+        let failed = |error: io::Error| format!("cannot write the CA to {}: {error}", self.dir.display());
         if certificate.exists() && key.exists() {
             let authority = Authority::read(&read(&certificate)?, &read(&key)?).map_err(|error| {
-                format!(
-                    "{}: {error}. Remove it and {KEY}, and a new authority is made",
-                    certificate.display()
-                )
+                format!("{}: {error}. Remove it and {KEY} to generate a new CA", certificate.display())
             })?;
             let Some(renewed) = authority.renew(now).map_err(|error| error.to_string())? else {
                 return Ok(authority);
@@ -122,14 +118,14 @@ impl Certificates {
 
 fn read(path: &Path) -> Result<String, String> {
     if path.to_string_lossy().contains("-----BEGIN") {
-        return Err("the name of a file with PEM is expected, not the PEM itself".to_owned());
+        return Err("expected the path of a PEM file, not its content".to_owned());
     }
     let failed = |error: &dyn std::fmt::Display| format!("{} cannot be read: {error}", path.display());
     if fs::metadata(path).map_err(|error| failed(&error))?.len() > MAX_BYTES {
         return Err(failed(&"it is too large for a certificate or a key"));
     }
     let text = fs::read_to_string(path).map_err(|error| failed(&error))?;
-    // Editors on Windows write one, and PEM begins at the beginning of a line.
+    // Strip the byte order mark that Windows editors add, because the PEM header must start a line.
     Ok(text.strip_prefix('\u{feff}').map_or_else(|| text.clone(), str::to_owned))
 }
 
@@ -162,7 +158,10 @@ mod tests {
         };
         let clients =
             || Certificates::new(&cli, None, Vec::new()).unwrap().client_authorities(None, 1_800_000_000);
-        assert!(clients().unwrap().contains("-----BEGIN CERTIFICATE-----"), "without any of brokers");
+        assert!(
+            clients().unwrap().contains("-----BEGIN CERTIFICATE-----"),
+            "the CA exists without a server certificate"
+        );
         assert_eq!(made(), made());
         assert_eq!(fs::metadata(dir.path().join(KEY)).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(dir.path().join(CERTIFICATE), "none").unwrap();

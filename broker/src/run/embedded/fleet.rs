@@ -1,4 +1,4 @@
-//! The brokers of one process: each can be stopped and started while the others serve.
+//! The brokers of a standalone process. Each can be stopped and started while the others serve.
 
 use std::{
     collections::BTreeMap,
@@ -28,16 +28,16 @@ use crate::{
     zookeeper::Serving,
 };
 
-/// A broker that has stopped has let go of its directories after so long.
+/// Maximum time for a stopped broker to release its directory locks.
 const LETS_GO: Duration = Duration::from_secs(5);
 
 /// All brokers of this process.
 pub struct Fleet {
     cli: Cli,
     embedded: Arc<Embedded>,
-    /// What all brokers are started with.
+    /// Startup configuration shared by all brokers.
     values: Arc<Values>,
-    /// In the order of their ports. The first one's directory is that of the process.
+    /// Broker IDs in port order. The first broker uses the data directory itself.
     ids: Vec<i32>,
     running: BTreeMap<i32, Running>,
     stopped: Vec<i32>,
@@ -45,7 +45,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Of brokers that run.
+    /// Creates a fleet from running brokers.
     pub fn new(cli: Cli, embedded: Arc<Embedded>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
         let ids: Vec<i32> = running.iter().map(|running| running.broker().node.id).collect();
         let running = ids.iter().copied().zip(running).collect();
@@ -55,12 +55,12 @@ impl Fleet {
         fleet
     }
 
-    /// What is asked over HTTP, and for reports on mirrors.
+    /// Returns the shared list of running brokers, for the HTTP server and mirror reports.
     pub fn probed(&self) -> Arc<Probes> {
         self.probed.clone()
     }
 
-    /// The first broker that runs.
+    /// Returns a function that yields the first running broker.
     pub fn serving(&self) -> Serving {
         let running = self.probed.clone();
         Arc::new(move || running.0.lock().first().map(|broker| broker.node.clone()))
@@ -70,7 +70,7 @@ impl Fleet {
         *self.probed.0.lock() = self.running.values().map(|one| one.broker().clone()).collect();
     }
 
-    /// Ends when one of the brokers cannot go on, and says which and why.
+    /// Waits until a broker fails, and returns its ID and the reason.
     pub async fn failed(&self) -> (i32, String) {
         let failure = |running: &Running| {
             let broker = running.broker().clone();
@@ -79,15 +79,15 @@ impl Fleet {
         select_all(self.running.values().map(failure)).await.0
     }
 
-    /// Stops a broker that cannot go on, for others to take over.
+    /// Stops a failed broker, so that the others take over.
     ///
     /// # Errors
-    /// It is the last one.
+    /// It is the last running broker.
     pub async fn lose(&mut self, id: i32, reason: String) -> Result<(), String> {
         if self.running.len() < 2 {
             return Err(reason);
         }
-        error!(broker = id, reason, "BROKER STOPPED: it cannot go on, the others do");
+        error!(broker = id, reason, "BROKER STOPPED: it failed; the other brokers keep running");
         if let Some(running) = self.running.remove(&id) {
             running.broker().peers.replication.stop();
             self.change(id, Liveness::Dead, false);
@@ -98,7 +98,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Does as it is told; answers what was done, or why not.
+    /// Executes a command, and returns the state of all brokers.
     pub async fn carry_out(&mut self, order: Order) -> Result<String, String> {
         match order {
             Order::Stop(id) => self.stop(id).await,
@@ -111,7 +111,7 @@ impl Fleet {
         Ok(lines.chain(self.stopped.iter().map(|id| line(id, "is stopped"))).collect::<Vec<_>>().join("\n"))
     }
 
-    /// Makes every decision that is due; brokers are asked how far their logs go where one depends on it (rule 8).
+    /// Runs the controller, after collecting the log ends that recovery elections need (rule 8).
     pub fn decide(&self) {
         for (id, asked) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
@@ -122,22 +122,22 @@ impl Fleet {
             }
         }
         if let Err(error) = self.embedded.decide() {
-            warn!(%error, "decisions wait for the next change");
+            warn!(%error, "cannot update partition states; retrying at the next change");
         }
     }
 
     async fn stop(&mut self, id: i32) -> Result<(), String> {
         if self.stopped.contains(&id) {
-            return Err(format!("broker {id} is stopped already"));
+            return Err(format!("broker {id} is already stopped"));
         }
         if self.running.len() == 1 && self.running.contains_key(&id) {
-            return Err(format!("broker {id} is the last one that runs: stop the process instead (Ctrl-C)"));
+            return Err(format!("broker {id} is the last running broker: stop the process instead (Ctrl-C)"));
         }
         let Some(running) = self.running.remove(&id) else {
             return Err(format!("there is no broker {id} here"));
         };
         running.hand_over(|| self.change(id, Liveness::Alive, true)).await;
-        // It takes no more records: no leader should wait for it.
+        // Stop replication first, so that no leader waits for this broker.
         running.broker().peers.replication.stop();
         self.change(id, Liveness::Dead, false);
         running.stop().await;
@@ -165,7 +165,7 @@ impl Fleet {
         broker.logins.mechanisms.get_or_init(|| self.cli.mechanisms.clone());
         announce_schemas(&broker, &self.cli);
         if let Err(error) = self.embedded.decide() {
-            warn!(%error, "decisions wait for the next change");
+            warn!(%error, "cannot update partition states; retrying at the next change");
         }
         let sibling = self.running.values().next().map(|running| running.broker().node.clone());
         milena_archive_io::open_with_sibling(&broker.node, &self.cli.archive, None, sibling.as_deref())
@@ -177,7 +177,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Opens a broker's directories; its last task may still be about to let go of them.
+    /// Opens a broker's directories, retrying while its previous tasks still hold the locks.
     async fn open(&self, paths: &[PathBuf], id: i32) -> Result<Arc<LogDirs>, String> {
         let begun = Instant::now();
         loop {
@@ -190,11 +190,11 @@ impl Fleet {
 
     fn change(&self, id: i32, liveness: Liveness, draining: bool) {
         if let Err(error) = self.embedded.change_broker(id, liveness, draining) {
-            warn!(%error, "decisions wait for the next change");
+            warn!(%error, "cannot update partition states; retrying at the next change");
         }
     }
 
-    /// Stops all of them in order.
+    /// Stops all brokers cleanly.
     pub async fn stop_all(self) {
         let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
         join_all(brokers.iter().map(milena_archive_io::write_last_moment)).await;
@@ -207,12 +207,12 @@ impl Fleet {
 pub struct Probes(Mutex<Vec<Arc<Broker>>>);
 
 impl Probes {
-    /// The first broker that runs.
+    /// Returns the first running broker.
     pub fn first(&self) -> Option<Arc<Broker>> {
         self.0.lock().first().cloned()
     }
 
-    /// The brokers that run.
+    /// Returns the running brokers.
     pub fn running(&self) -> Vec<Arc<Broker>> {
         self.0.lock().clone()
     }
@@ -226,7 +226,7 @@ impl BrokerProcess for Probes {
     }
 
     fn metrics(&self) -> String {
-        // With several brokers in a process the first one's are shown: they share the processor and the memory.
+        // Export only the first broker's metrics, because the brokers of a process share CPU and memory.
         self.0.lock().first().map(|broker| broker.metrics_text()).unwrap_or_default()
     }
 

@@ -1,4 +1,4 @@
-//! What a process without Kubernetes says once it serves.
+//! The startup banner of standalone mode.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,8 @@ use milena_control::embedded::Embedded;
 
 use crate::{cli::Cli, run::USUAL_PAGE};
 
-/// Where browsers find the page, as a line.
+/// Returns the banner line with the web console's URL. Released versions of `pytest-milena` and the Kafka
+/// image match on its wording.
 pub fn tell_page(address: Option<SocketAddr>) -> String {
     match address {
         Some(address) if address.ip().is_loopback() => {
@@ -14,13 +15,13 @@ pub fn tell_page(address: Option<SocketAddr>) -> String {
         }
         Some(address) => format!("See how it is at http://{address}\n"),
         None => format!(
-            "No page: another program has port {} (choose one with --http-listen)\n",
+            "No web console: port {} is in use (choose another with --http-listen)\n",
             USUAL_PAGE.port()
         ),
     }
 }
 
-/// What a newcomer wants to know first.
+/// Returns the banner.
 pub fn greeting(cli: &Cli, embedded: &Embedded, ids: &[i32], listening: &str) -> String {
     let server = format!("localhost:{}", cli.listen.port());
     let server = if cli.listen.ip().is_loopback() { server } else { cli.listen.to_string() };
@@ -32,13 +33,13 @@ pub fn greeting(cli: &Cli, embedded: &Embedded, ids: &[i32], listening: &str) ->
             let brokers = if is_row { format!("{first} to {highest}") } else { each.join(", ") };
             (
                 format!(" (brokers {brokers}, ports to {last})"),
-                format!("Watch a failover with milena-broker stop {first}, and start {first}\n"),
+                format!("Watch a failover with milena-broker stop {first}, then start {first}\n"),
             )
         }
         _ => Default::default(),
     };
     let zookeeper = match cli.zookeeper_listen {
-        Some(address) => format!("Tools that ask for ZooKeeper find it on {address}\n"),
+        Some(address) => format!("ZooKeeper-compatible listener: {address}\n"),
         None => String::new(),
     };
     format!(

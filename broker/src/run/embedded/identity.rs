@@ -1,4 +1,4 @@
-//! The ids of a new data directory: Kafka's settings `node.id` and `cluster.id`.
+//! Handles `node.id` and `cluster.id`, which set the IDs of a new data directory.
 
 use std::collections::BTreeSet;
 
@@ -7,25 +7,27 @@ use tracing::warn;
 
 use crate::cli::Cli;
 
-/// The largest number of a first broker, which leaves room for those behind it.
+/// Maximum ID of the first broker, which leaves room for consecutive IDs after it.
 const LARGEST_NODE_ID: i32 = i32::MAX - 1000;
 
-/// What the settings ask for.
+/// The configured IDs.
 pub struct NewIds {
-    /// One for the first broker, or one for each.
+    /// The first broker's ID, or one ID per broker.
     nodes: Vec<i32>,
     cluster: Option<String>,
 }
 
 impl NewIds {
-    /// Takes them out of the settings.
+    /// Removes both keys from the configuration and parses them.
     ///
     /// # Errors
-    /// One of them is no id.
+    /// An ID is invalid.
     pub fn take_from(cli: &mut Cli) -> Result<NewIds, String> {
         let node = |text: &str| {
             let id = text.trim().parse().ok().filter(|id| (0..=LARGEST_NODE_ID).contains(id));
-            id.ok_or_else(|| format!("--config node.id: '{text}' is no number from 0 to {LARGEST_NODE_ID}"))
+            id.ok_or_else(|| {
+                format!("--config node.id: '{text}' is not a number from 0 to {LARGEST_NODE_ID}")
+            })
         };
         let nodes = cli.take_setting("node.id").map(|text| text.split(',').map(node).collect());
         let cluster = cli.take_setting("cluster.id").map(|text| {
@@ -36,25 +38,26 @@ impl NewIds {
         Ok(NewIds { nodes: nodes.transpose()?.unwrap_or_default(), cluster: cluster.transpose()? })
     }
 
-    /// The first broker's id, and the cluster's where it is to be given one. A directory with a broker's id keeps both.
+    /// Returns the first broker's ID and the cluster ID to set, if any. A directory that has a broker ID
+    /// keeps both of its IDs.
     pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
         let asked = self.nodes.first().copied();
         let Some(known) = known else { return (asked.unwrap_or(0), self.cluster.clone()) };
         if let Some(asked) = asked.filter(|asked| *asked != known) {
-            warn!("node.id is {asked}, but the data directory is that of broker {known}, which it stays");
+            warn!("node.id is {asked}, but the data directory belongs to broker {known}; keeping that ID");
         }
         (known, None)
     }
 
-    /// How many brokers have an id of their own, where more than the first has.
+    /// Returns the number of listed broker IDs, if there are several.
     pub fn named_brokers(&self) -> Option<i32> {
         i32::try_from(self.nodes.len()).ok().filter(|count| *count > 1)
     }
 
-    /// The ids of so many brokers, in the order of their ports: as they are named, else in a row.
+    /// Returns the broker IDs in port order: as listed, or else consecutive.
     ///
     /// # Errors
-    /// Two have the same, or they are not that many.
+    /// The list has duplicates or the wrong length.
     pub fn of_brokers(&self, first: i32, brokers: i32) -> Result<Vec<i32>, String> {
         let Some(named) = self.named_brokers() else {
             return Ok((first..first.saturating_add(brokers)).collect());
@@ -62,8 +65,8 @@ impl NewIds {
         let ids: Vec<i32> = [first].into_iter().chain(self.nodes.iter().copied().skip(1)).collect();
         if named != brokers || BTreeSet::from_iter(&ids).len() < ids.len() {
             return Err(format!(
-                "--config node.id: {brokers} broker(s) cannot have the ids {ids:?}; give that of the first, or another \
-                 one for each"
+                "--config node.id: {brokers} broker(s) cannot have the ids {ids:?}; give the first broker's id, or a distinct \
+                 id for each broker"
             ));
         }
         Ok(ids)

@@ -1,5 +1,5 @@
-//! Kafka's own settings of listeners and certificates, given by `--config` on a laptop: `listeners=SSL://localhost:9093` and
-//! what belongs to it. In Kubernetes all of that is in the KafkaCluster.
+//! Parses Kafka's listener and certificate configs from `--config` in standalone mode, such as
+//! `listeners=SSL://localhost:9093`. In Kubernetes, listeners are set in the KafkaCluster.
 
 use std::{
     collections::BTreeMap,
@@ -12,29 +12,30 @@ use milena_crds::listeners::{AuthenticationType, HostPort, Listener, ListenerAut
 
 use crate::{cli::Cli, login::Mechanism};
 
-/// What these settings say.
+/// The parsed listener configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KafkaListeners {
-    /// Where clients are served, where that is said.
+    /// The listeners, if `listeners` is set.
     pub listeners: Vec<Listener>,
-    /// The address of this machine at which each of them is, by its name.
+    /// Bind address by listener name.
     pub addresses: BTreeMap<String, IpAddr>,
-    /// What clients are told, by listener: of the first broker, and where a name comes again, of the next ones.
+    /// Advertised addresses by listener name. The first is for the first broker; repeats are for the
+    /// following brokers.
     pub advertised: BTreeMap<String, Vec<HostPort>>,
     /// Certificate and key in PEM, in one file.
     pub keystore: Option<PathBuf>,
-    /// Authorities of clients, in PEM.
+    /// CAs for client certificates, in PEM.
     pub truststore: Option<PathBuf>,
 }
 
-/// An address as Kafka writes it.
+/// An entry of the form `NAME://HOST:PORT`.
 struct Endpoint<'a> {
     name: &'a str,
     host: &'a str,
     port: u16,
 }
 
-/// Ways to speak, and whether each has TLS and SASL.
+/// Security protocols, and whether each uses TLS and SASL.
 const PROTOCOLS: [(&str, bool, bool); 4] = [
     ("PLAINTEXT", false, false),
     ("SSL", true, false),
@@ -42,16 +43,16 @@ const PROTOCOLS: [(&str, bool, bool); 4] = [
     ("SASL_SSL", true, true),
 ];
 
-/// Takes a setting out, unless it is empty.
+/// Removes a key from the configuration, and returns its value unless it is empty.
 fn take(cli: &mut Cli, name: &str) -> Option<String> {
     cli.take_setting(name).filter(|value| !value.is_empty())
 }
 
 impl KafkaListeners {
-    /// Takes them out of the settings; `listeners` takes the place of `--listen`.
+    /// Removes the listener keys from the configuration and parses them. `listeners` overrides `--listen`.
     ///
     /// # Errors
-    /// What cannot be, and what can.
+    /// A value is unsupported. The message lists the allowed values.
     pub fn take_from(cli: &mut Cli) -> Result<KafkaListeners, String> {
         let protocols = take(cli, "listener.security.protocol.map").unwrap_or_default();
         let (listeners, advertised) = (take(cli, "listeners"), take(cli, "advertised.listeners"));
@@ -86,11 +87,11 @@ impl KafkaListeners {
     }
 }
 
-/// Settings that `listener.name.NAME.` may stand before.
+/// Keys that can be overridden per listener with the prefix `listener.name.NAME.`.
 const OF_EACH_LISTENER: [&str; 3] =
     ["ssl.client.auth", "sasl.enabled.mechanisms", "ssl.principal.mapping.rules"];
 
-/// The listener at an endpoint; notes its mechanisms in `cli`.
+/// Builds the listener for an endpoint, and records its SASL mechanisms in `cli`.
 fn listener(
     cli: &mut Cli,
     endpoint: &Endpoint<'_>,
@@ -155,10 +156,10 @@ fn local_address(host: &str) -> Result<IpAddr, String> {
 }
 
 fn wrong(setting: &str, value: &str, allowed: &str) -> String {
-    format!("--config {setting}: '{value}' is not taken here; allowed: {allowed}")
+    format!("--config {setting}: '{value}' is not supported; allowed: {allowed}")
 }
 
-/// How the listener of that name speaks: as the map says, else as its name does.
+/// Returns a listener's security protocol from the map, or else its name.
 fn protocol_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
     let mut pairs = protocols.split(',').filter_map(|pair| pair.trim().split_once(':'));
     pairs.find(|(listener, _)| listener.eq_ignore_ascii_case(name)).map_or(name, |(_, protocol)| protocol)

@@ -1,5 +1,5 @@
-//! Listeners without Kubernetes: those of the applied KafkaCluster, of Kafka's own settings, or one in plain text and one with
-//! TLS beside it. Their certificates are the user's, or of an authority that is made for this data directory.
+//! Listeners in standalone mode. They come from the applied KafkaCluster, from Kafka's listener configs, or
+//! default to plaintext plus TLS. Certificates are the user's, or are issued by the data directory's CA.
 
 use std::{
     collections::BTreeMap,
@@ -22,30 +22,30 @@ use tracing::{info, warn};
 use super::{certificates::Certificates, kafka_listeners::KafkaListeners};
 use crate::cli::Cli;
 
-/// Certificates in files are looked at so often.
+/// Interval for reloading certificate files.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// What is in Secrets, by name and key.
+/// Secret data by name and key.
 pub type Secrets = BTreeMap<String, BTreeMap<String, Vec<u8>>>;
 
 /// The listeners of all brokers of this process.
 pub struct Listeners {
-    /// Each with its port at the first broker; the others have those behind it.
+    /// Each listener with the first broker's port. The other brokers use the following ports.
     all: Vec<(Listener, u16)>,
     certificates: Certificates,
     secrets: Secrets,
     kafka: KafkaListeners,
-    /// What clients are told; none: the address that they have reached.
+    /// Advertised host. If empty, each client is given the address that it connected to.
     host: String,
     /// The brokers' ids, in the order of their ports.
     brokers: Vec<i32>,
 }
 
 impl Listeners {
-    /// What is wanted beside a single listener in plain text, where something is.
+    /// Returns the configured listeners, or `None` if a single plaintext listener is enough.
     ///
     /// # Errors
-    /// What is missing, and what to do.
+    /// The configuration is inconsistent.
     pub fn of(
         cli: &Cli,
         kafka: KafkaListeners,
@@ -58,7 +58,7 @@ impl Listeners {
         let listeners = match applied {
             Some(_) if !kafka.listeners.is_empty() => {
                 return Err(
-                    "the applied KafkaCluster has spec.listeners: leave --config listeners out".to_owned()
+                    "the applied KafkaCluster has spec.listeners: remove --config listeners".to_owned()
                 );
             }
             Some(listeners) => listeners,
@@ -70,10 +70,10 @@ impl Listeners {
                 [plain].into_iter().chain(wants_tls.then(|| listener("ssl", next, true))).collect()
             }
         };
-        // A broker that is started again by command opens all its ports at the address of the first.
+        // A broker restarted by command binds all its ports on the first listener's address.
         if brokers.len() > 1 && kafka.addresses.values().any(|address| *address != cli.listen.ip()) {
             return Err(
-                "listeners: with several brokers all of them have the same address, and ports of their own"
+                "listeners: with several brokers, all listeners must use the same address and different ports"
                     .to_owned(),
             );
         }
@@ -94,20 +94,20 @@ impl Listeners {
         Ok(Some(Listeners { all, certificates, secrets, kafka, host, brokers }))
     }
 
-    /// As they are wanted.
+    /// Returns the listeners as configured.
     pub fn listeners(&self) -> Vec<Listener> {
         self.all.iter().map(|(listener, _)| listener.clone()).collect()
     }
 
-    /// The lowest port of the first broker.
+    /// Returns the first broker's lowest port.
     pub fn first_port(&self) -> u16 {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
-    /// Opens all ports but the lowest of each broker, so that they take clients as soon as that one does.
+    /// Binds all of a broker's ports but the lowest, so that they accept connections as early as that one.
     ///
     /// # Errors
-    /// Another program has one.
+    /// A port is in use.
     pub async fn open_further_ports(&self, number: u16, usual: IpAddr) -> Result<Vec<Socket>, String> {
         let mut sockets = Vec::new();
         for (listener, port) in self.all.iter().skip(1) {
@@ -118,8 +118,8 @@ impl Listeners {
         Ok(sockets)
     }
 
-    /// Has each broker serve its own, and follows the certificates for as long as the process lives. Answers what a user wants
-    /// to know of them at first.
+    /// Publishes each broker's listeners, and reloads certificates for the life of the process. Returns the
+    /// banner lines.
     ///
     /// # Errors
     /// A certificate cannot be used.
@@ -137,7 +137,7 @@ impl Listeners {
                 match self.documents() {
                     Ok(now) if now == served && told.is_none() => {}
                     Ok(now) => {
-                        info!("new certificates are in use");
+                        info!("reloaded the certificates");
                         for (broker, document) in &now {
                             let served = Some(document.clone());
                             embedded.set_listeners(*broker, WantedListeners { served, refused: None });
@@ -146,7 +146,7 @@ impl Listeners {
                     }
                     Err(error) if told.as_ref() == Some(&error) => {}
                     Err(error) => {
-                        warn!(error, "the certificates stay as they are: the new ones cannot be used");
+                        warn!(error, "the new certificates are invalid; keeping the previous ones");
                         for (broker, document) in &served {
                             let (served, refused) = (Some(document.clone()), Some(error.clone()));
                             embedded.set_listeners(*broker, WantedListeners { served, refused });
@@ -167,12 +167,12 @@ impl Listeners {
         };
         let mut lines: String = self.all.iter().map(line).collect();
         if let Some(authority) = self.certificates.authority_file() {
-            lines.push_str(&format!("Clients trust its certificate by {}\n", authority.display()));
+            lines.push_str(&format!("CA certificate for clients: {}\n", authority.display()));
         }
         lines
     }
 
-    /// The document of each broker.
+    /// Returns the listener configuration of each broker.
     fn documents(&mut self) -> Result<Vec<(i32, Arc<ServedListeners>)>, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let now = i64::try_from(now).unwrap_or(i64::MAX);
@@ -203,7 +203,7 @@ impl Listeners {
         Ok(all)
     }
 
-    /// What clients are told of each broker.
+    /// Returns each broker's advertised address on a listener.
     fn addresses(&self, listener: &Listener, first: u16) -> BTreeMap<i32, HostPort> {
         let given = listener.configuration.iter().flat_map(|options| &options.brokers);
         let given: BTreeMap<i32, _> = given.map(|address| (address.broker, address)).collect();
@@ -245,7 +245,7 @@ impl Listeners {
         Ok(ServerCertificate { certificate, key, client_authorities })
     }
 
-    /// The certificates of `tlsTrustedCertificates`.
+    /// Returns the certificates in `tlsTrustedCertificates`.
     fn trusted(&self, listener: &Listener) -> Result<Option<String>, String> {
         let named = listener.authentication.iter().flat_map(|way| &way.tls_trusted_certificates);
         let texts = named.map(|one| self.secret(&one.secret_name, &one.certificate));
@@ -255,14 +255,15 @@ impl Listeners {
 
     fn secret(&self, name: &str, key: &str) -> Result<String, String> {
         let secret = self.secrets.get(name).ok_or_else(|| {
-            format!("the KafkaCluster names the Secret '{name}', which is not kept here: give its file by --apply each time")
+            format!("the KafkaCluster references the Secret '{name}', but Secrets are not stored: pass its file with --apply at every start")
         })?;
         let bytes = secret.get(key).ok_or_else(|| format!("the Secret '{name}' has no key '{key}'"))?;
-        String::from_utf8(bytes.clone()).map_err(|_| format!("'{key}' of the Secret '{name}' is no text"))
+        String::from_utf8(bytes.clone())
+            .map_err(|_| format!("'{key}' of the Secret '{name}' is not valid UTF-8"))
     }
 }
 
-/// The Secrets among some objects, by name.
+/// Returns the Secrets among the manifests, by name.
 pub fn secrets(manifests: &[Manifest]) -> Secrets {
     let named = manifests.iter().filter_map(|manifest| match manifest {
         Manifest::Secret(secret) => {
@@ -279,7 +280,8 @@ fn listener(name: &str, port: u16, tls: bool) -> Listener {
     Listener { name: name.to_owned(), port, kind, tls, authentication: None, configuration: None }
 }
 
-/// The port of each listener at the first broker: as it says, unless those of a listener before it reach so far.
+/// Assigns the first broker's port for each listener: the configured one, unless the previous listener's
+/// range covers it.
 fn ports(mut listeners: Vec<Listener>, brokers: u16) -> Result<Vec<(Listener, u16)>, String> {
     listeners.sort_by_key(|listener| listener.port);
     let mut free = 0u16;
@@ -288,7 +290,7 @@ fn ports(mut listeners: Vec<Listener>, brokers: u16) -> Result<Vec<(Listener, u1
         let first = listener.port.max(free);
         free = first
             .checked_add(brokers)
-            .ok_or_else(|| format!("listener {}: there are no ports for {brokers} brokers", listener.name))?;
+            .ok_or_else(|| format!("listener {}: not enough ports for {brokers} brokers", listener.name))?;
         all.push((listener, first));
     }
     Ok(all)

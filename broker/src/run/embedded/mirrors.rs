@@ -1,4 +1,5 @@
-//! KafkaMirrors without Kubernetes: their files are followed as they change, and this process asks its brokers for reports.
+//! KafkaMirrors in standalone mode: watches their manifest files, and drives the mirrors from the brokers'
+//! reports.
 
 use std::{
     collections::BTreeSet,
@@ -21,16 +22,17 @@ use tracing::warn;
 use super::fleet::Probes;
 use crate::reports::mirror_reports;
 
-/// Files are looked at so often, and read once they have stayed the same for as long: an editor may be half way.
+/// File polling interval. A file is read only after it was unchanged for one interval, in case an editor is
+/// still writing.
 const FILE_LOOK: Duration = Duration::from_millis(100);
-/// The same while none of them holds a mirror.
+/// File polling interval while no file contains a mirror.
 const IDLE_FILE_LOOK: Duration = Duration::from_secs(1);
-/// A mirror is deleted once it has been out of the files for so long.
+/// Time that a mirror must be absent from the files before it is deleted.
 const DELETION_DELAY: Duration = Duration::from_secs(2);
-/// Longest time between two reports, which cost next to nothing here.
+/// Maximum interval between reports, which are cheap within one process.
 const LONGEST_LOOK: Duration = Duration::from_millis(500);
 
-/// Starts what mirrors need. Dropping the answer ends it.
+/// Starts the mirror tasks. Dropping the returned set stops them.
 pub fn start(embedded: &Arc<Embedded>, brokers: Arc<Probes>, files: Vec<AppliedFile>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(take_steps(embedded.clone(), brokers));
@@ -45,7 +47,7 @@ async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
         let reports =
             brokers.running().iter().map(|broker| (broker.node.id, mirror_reports(broker))).collect();
         let next = embedded.step_mirrors(&reports).unwrap_or_else(|error| {
-            warn!(%error, "mirrors stay as they are; trying again");
+            warn!(%error, "cannot update mirrors; retrying");
             Some(LONGEST_LOOK)
         });
         match next {
@@ -55,13 +57,13 @@ async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
     }
 }
 
-/// When a file was changed, and its length. None where it is missing, or a pipe, which can be read only once.
+/// A file's modification time and length. `None` if it is missing, or is a pipe, which can be read only once.
 type Stamp = Option<(SystemTime, u64)>;
 
 /// A file of `--apply`.
 pub struct AppliedFile {
     path: PathBuf,
-    /// When it was read, and when it was looked at last.
+    /// The stamps at the last read and at the last poll.
     read: Stamp,
     seen: Stamp,
     /// Its KafkaMirrors and Secrets.
@@ -69,10 +71,10 @@ pub struct AppliedFile {
 }
 
 impl AppliedFile {
-    /// Reads a file; the answer has all its objects.
+    /// Reads a file, and returns it with all its manifests.
     ///
     /// # Errors
-    /// The first thing that is wrong with it.
+    /// The first error in the file.
     pub fn read(path: &Path) -> Result<(AppliedFile, Vec<Manifest>), String> {
         let stamp = stamp(path);
         let all = manifest::read(path).map_err(|error| error.to_string())?;
@@ -86,7 +88,8 @@ impl AppliedFile {
         Ok((file, all))
     }
 
-    /// Reads it again where it has changed, and answers whether it did. One that is wrong says what it said before.
+    /// Reloads the file if it changed, and returns whether it did. An invalid file keeps its previous
+    /// content.
     fn refresh(&mut self) -> bool {
         let now = stamp(&self.path);
         let is_at_rest = std::mem::replace(&mut self.seen, now) == now;
@@ -100,7 +103,7 @@ impl AppliedFile {
                 return true;
             }
             Ok(_) => {}
-            Err(error) => warn!("{error}; mirrors stay as they are"),
+            Err(error) => warn!("{error}; mirrors are unchanged"),
         }
         false
     }
@@ -127,7 +130,7 @@ async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
             changed = Instant::now();
             let manifests: Vec<Manifest> = files.iter().flat_map(|file| file.followed.clone()).collect();
             if let Err(error) = block_in_place(|| super::apply(&embedded, &manifests)) {
-                warn!("{error}; mirrors stay as they are");
+                warn!("{error}; mirrors are unchanged");
             }
             applied.extend(mirror_names(&files));
         }
@@ -136,7 +139,7 @@ async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
             for name in applied.difference(&stay) {
                 match embedded.delete_mirror(name) {
                     Ok(()) => super::tell(&format!("kafkamirror/{name} deleted")),
-                    Err(error) => warn!(mirror = name, %error, "the mirror is not deleted"),
+                    Err(error) => warn!(mirror = name, %error, "cannot delete the mirror"),
                 }
             }
             applied = stay;

@@ -1,4 +1,4 @@
-//! KafkaSchemas without Kubernetes: they are registered once, at the start.
+//! KafkaSchemas in standalone mode. They are registered once, at startup.
 
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,12 @@ use tokio::time::sleep;
 
 use super::fleet::Probes;
 
-/// How long the registry may take to answer: its topic has to be made, and to get a leader.
+/// Time limit per schema. The registry may first have to create its topic and wait for a leader.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Wait before it is asked again.
+/// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The KafkaSchemas among the objects of `--apply`.
+/// Returns the KafkaSchemas among the manifests.
 pub fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
     let schema = |manifest: &Manifest| match manifest {
         Manifest::Schema(schema) => Some(KafkaSchema::clone(schema)),
@@ -23,10 +23,10 @@ pub fn among(manifests: &[Manifest]) -> Vec<KafkaSchema> {
     manifests.iter().filter_map(schema).collect()
 }
 
-/// Registers them, and says which made a version.
+/// Registers the schemas, and prints those that created a version.
 ///
 /// # Errors
-/// Why the first one is refused; those before it stay.
+/// The first rejection. Schemas registered before it are kept.
 pub async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(), String> {
     let Some(broker) = brokers.running().into_iter().next() else { return Ok(()) };
     for object in sort_by_references(objects.iter().collect()) {

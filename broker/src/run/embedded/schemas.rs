@@ -1,4 +1,4 @@
-//! Where a process without Kubernetes serves the schema registry.
+//! The schema registry's listener in standalone mode.
 
 use std::net::Ipv4Addr;
 
@@ -8,8 +8,8 @@ use milena_net::{Listener, ListenerState};
 
 use crate::{cli::Cli, run::listen_schemas};
 
-/// Listens where the command line says, else the KafkaCluster, else where serialisers look first; notes the address in
-/// `cli`. There may be many brokers on a machine: that another one has the usual port is no error.
+/// Binds the address from the command line, else from the KafkaCluster, else the conventional port, and
+/// records it in `cli`. A busy default port is not an error, because a machine may run several brokers.
 pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Option<Listener>, String> {
     if let Some(asked) = embedded.cluster().spec.schema_registry {
         cli.schemas_listen = cli.schemas_listen.or(Some((cli.listen.ip(), asked.port).into()));
@@ -19,7 +19,7 @@ pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Op
         kafka_listeners(embedded, first).into_iter().map(|listener| listener.name).collect();
     if let Some(name) = cli.schemas_listener.as_ref().filter(|name| !names.contains(name)) {
         return Err(format!(
-            "the schema registry's listener '{name}' is none of these: {}",
+            "the schema registry's listener '{name}' does not exist; the listeners are: {}",
             names.join(", ")
         ));
     }
@@ -31,11 +31,11 @@ pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Op
     Ok(listener)
 }
 
-/// Where serialisers find it, as a line.
+/// Returns the banner line with the registry's URL.
 pub fn tell(cli: &Cli, embedded: &Embedded, first: i32) -> String {
     let Some(address) = cli.schemas_listen else {
         return format!(
-            "No schema registry: another program has port {SCHEMAS_PORT} (choose one with --schemas-listen)\n"
+            "No schema registry: port {SCHEMAS_PORT} is in use (choose another with --schemas-listen)\n"
         );
     };
     let is_taken =

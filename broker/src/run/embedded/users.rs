@@ -1,4 +1,4 @@
-//! Passwords and rights that the command line gives, where nobody applies KafkaUsers and a KafkaCluster.
+//! Passwords and authorization from the command line, as an alternative to KafkaUsers and a KafkaCluster.
 
 use std::{fs, io, path::Path};
 
@@ -11,15 +11,16 @@ use milena_crds::{credentials::UserCredentials, user::Authorization};
 
 use crate::cli::Cli;
 
-/// The names that `--user` had at the last start, one a line.
+/// File with the `--user` names of the last start, one per line.
 const GIVEN_USERS_FILE: &str = "given-users";
-/// Likewise those that `--initial-user` has ever had.
+/// File with every name ever passed to `--initial-user`.
 const INITIAL_USERS_FILE: &str = "initial-users";
 
-/// Kafka's own authorizers, all of which go by access control lists.
+/// Kafka's built-in authorizers, which all use ACLs.
 const KAFKAS_AUTHORIZERS: [&str; 3] = ["StandardAuthorizer", "AclAuthorizer", "SimpleAclAuthorizer"];
 
-/// Gives users their passwords, initial ones only once, and takes those of users away whom `--user` does not name any more.
+/// Sets the users' passwords (initial users only once), and removes those of users that `--user` no longer
+/// lists.
 ///
 /// # Errors
 /// A file cannot be read or written.
@@ -49,7 +50,7 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
             set(name, UserCredentials::default()).await?;
         }
     }
-    // Before they have passwords: after a crash nobody has one who is not listed.
+    // Write the list first, so that a crash cannot leave a password for an unlisted user.
     if names != before {
         write(GIVEN_USERS_FILE, &names)?;
     }
@@ -59,21 +60,21 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
     Ok(())
 }
 
-/// What Kafka's settings `authorizer.class.name` and `super.users` say.
+/// The configuration in `authorizer.class.name` and `super.users`.
 pub enum Authorizer {
-    /// Nothing: it stays as it was.
+    /// Not set: authorization is unchanged.
     Unsaid,
     /// The class is empty.
     Off,
-    /// Rights are checked.
+    /// ACLs are enforced.
     On(Authorization),
 }
 
 impl Authorizer {
-    /// Takes them out of the settings.
+    /// Removes both keys from the configuration and parses them.
     ///
     /// # Errors
-    /// The class is none of Kafka's own.
+    /// The class is not one of Kafka's built-in authorizers.
     pub fn take_from(cli: &mut Cli) -> Result<Authorizer, String> {
         let Some(class) = cli.take_setting("authorizer.class.name") else { return Ok(Authorizer::Unsaid) };
         let principals = cli.take_setting("super.users").unwrap_or_default();
@@ -93,10 +94,11 @@ impl Authorizer {
         }))
     }
 
-    /// Writes it into the cluster's object. A KafkaCluster of the user's says it itself; `has_cluster`: one was applied just now.
+    /// Writes the authorization to the KafkaCluster, unless the user supplied one. `has_cluster` is true if
+    /// one was applied at this start.
     ///
     /// # Errors
-    /// That KafkaCluster checks no rights where the settings ask for it, or the object cannot be written.
+    /// An authorizer is configured but the user's KafkaCluster has no authorization, or the write failed.
     pub fn put_in_force(self, embedded: &Embedded, has_cluster: bool) -> Result<(), String> {
         let wanted = match self {
             Authorizer::Unsaid => return Ok(()),
@@ -106,7 +108,7 @@ impl Authorizer {
         let mut cluster = embedded.cluster();
         if has_cluster || embedded.is_applied() {
             return match wanted.is_some() && cluster.spec.authorization.is_none() {
-                true => Err("--config authorizer.class.name: say it in spec.authorization of the applied KafkaCluster".to_owned()),
+                true => Err("--config authorizer.class.name: set spec.authorization in the applied KafkaCluster instead".to_owned()),
                 false => Ok(()),
             };
         }

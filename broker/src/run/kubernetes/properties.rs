@@ -1,11 +1,11 @@
-//! `broker.properties`: settings as java.util.Properties writes them.
+//! Parses `broker.properties`, in the format of `java.util.Properties`.
 
 use std::{iter::Peekable, str::Chars};
 
 use milena_crds::settings::Config;
 
-/// Reads `key=value` lines. Lines that begin with `#` or `!` are comments; a backslash takes the meaning from what
-/// follows it, or stands with `n`, `r` or `t` for a line end or a tabulator. Of a key that is there twice the last counts.
+/// Parses `key=value` lines. Lines that start with `#` or `!` are comments. A backslash escapes the next
+/// character, and forms a control character with `n`, `r` or `t`. The last of duplicate keys wins.
 pub fn parse(text: &str) -> Config {
     text.lines().filter_map(property).map(|(key, value)| (key, value.into())).collect()
 }

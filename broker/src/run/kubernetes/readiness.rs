@@ -1,5 +1,5 @@
-//! When a broker that has started is ready: once it is in sync again with all that it follows. Until then the next one is
-//! not to be restarted or drained, or too few would be in sync.
+//! Readiness after a start. A broker is ready once it has rejoined the ISR of every partition it follows.
+//! Restarting or draining the next broker earlier would leave too few in-sync replicas.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,11 @@ use milena_node::node::Node;
 use milena_replicas::Partition;
 use parking_lot::Mutex;
 
-/// One that gets no further for so long is taken for ready: a roll may be what mends it.
+/// Time without progress after which the broker reports ready anyway, because a rolling restart may be the
+/// fix.
 const STALLED_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How far a broker has caught up since its start.
+/// Catch-up progress since the start.
 #[derive(Debug, Default)]
 pub struct CatchUp(Mutex<Stage>);
 
@@ -25,12 +26,12 @@ enum Stage {
     Done,
 }
 
-/// Partitions that are not in sync, and the bytes that they have.
+/// Number of out-of-sync partitions, and their size in bytes.
 type Got = (usize, i64);
 
 impl CatchUp {
-    /// With how many partitions the broker is not in sync, while that is to be waited for. What was in sync once since the
-    /// start is waited for no more.
+    /// Returns the number of out-of-sync partitions during catch-up. After the broker has caught up once,
+    /// always returns `None`.
     pub fn behind(&self, node: &Node) -> Option<usize> {
         let mut stage = self.0.lock();
         if matches!(*stage, Stage::Done) {
@@ -54,7 +55,7 @@ impl Stage {
                 }
                 tracing::warn!(
                     partitions = got.0,
-                    "not in sync, and no nearer to it: taken for ready all the same"
+                    "replicas are out of sync and making no progress; reporting ready anyway"
                 );
                 Stage::Done
             }
@@ -64,7 +65,8 @@ impl Stage {
     }
 }
 
-/// What has a leader elsewhere that is up, and lacks this broker. Replicas that move here are not waited for.
+/// Counts the partitions with a live leader elsewhere whose ISR lacks this broker. Replicas being added are
+/// ignored.
 fn behind(node: &Node) -> Got {
     let view = node.view();
     let lacks = |partition: &&std::sync::Arc<Partition>| {
@@ -96,7 +98,7 @@ mod tests {
         }
         stage = after(stage, (2, 150), 700);
         assert!(is_done(&stage), "no further for five minutes");
-        assert!(is_done(&after(stage, (9, 9), 701)), "for good");
+        assert!(is_done(&after(stage, (9, 9), 701)), "stays ready");
         assert!(is_done(&after(Stage::Begun, (0, 0), 0)));
     }
 }

@@ -1,4 +1,4 @@
-//! Whether this broker is willing to lead, as its Lease says.
+//! Publishes in the Lease whether this broker accepts leadership.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,11 +7,11 @@ use milena_storage::LogDirs;
 use tokio::{sync::watch, time::interval};
 use tracing::{info, warn};
 
-/// How often the disks are checked for room.
+/// Interval between checks for a full disk.
 const CHECKS: Duration = Duration::from_millis(250);
 
-/// While nothing but the reserve is left on a disk, records of clients are refused here, and while no follower is heard
-/// (`cut_off`) they wait: others are to lead. Where no other replica can, leadership stays.
+/// Gives up leadership while a disk is down to its reserve, which rejects writes, or while no follower is
+/// reachable (`cut_off`), which stalls them. Partitions without another eligible replica keep their leader.
 pub async fn tell_operator(
     dirs: Arc<LogDirs>,
     mut cut_off: watch::Receiver<bool>,
@@ -26,8 +26,8 @@ pub async fn tell_operator(
         }
         let now = dirs.in_service().any(|dir| dir.is_full());
         match (std::mem::replace(&mut full, now), now) {
-            (false, true) => warn!("a disk is full: leadership is handed over until there is room again"),
-            (true, false) => info!("there is room on the disks again"),
+            (false, true) => warn!("a disk is full: giving up leadership until space is freed"),
+            (true, false) => info!("the disks have free space again"),
             _ => {}
         }
         let now = full || *cut_off.borrow_and_update();

@@ -1,4 +1,4 @@
-//! Bytes of users as JSON: text where they are text, else base64.
+//! Represents record bytes in JSON: as text if they are UTF-8, otherwise as base64.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -7,11 +7,11 @@ use serde::Serialize;
 /// A key, a value or a header's value.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Data {
-    /// Bytes in all.
+    /// Full size in bytes.
     size: usize,
     #[serde(flatten)]
     content: Content,
-    /// Whether the end is missing here.
+    /// Whether `content` is truncated.
     cut: bool,
 }
 
@@ -23,12 +23,12 @@ enum Content {
 }
 
 impl Data {
-    /// The first `most` bytes of it.
+    /// Keeps at most the first `most` bytes.
     pub fn new(bytes: Option<&Bytes>, most: usize) -> Option<Data> {
         let bytes = bytes?;
         let shown = bytes.get(..most).unwrap_or(bytes);
         let content = match str::from_utf8(bytes) {
-            // A character that is cut in two is left out.
+            // Drop a character that the truncation splits.
             Ok(_) => Content::Text(shown.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned()),
             Err(_) => Content::Base64(STANDARD.encode(shown)),
         };

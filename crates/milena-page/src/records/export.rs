@@ -1,4 +1,4 @@
-//! Records of a list in full, one JSON a line, as `milena produce --json` takes them.
+//! Exports complete records as JSON Lines, in the format that `milena produce --json` reads.
 
 use std::collections::HashMap;
 
@@ -15,18 +15,18 @@ use crate::{
     sessions::Session,
 };
 
-/// An export is made in the broker's memory.
+/// Size limit in bytes, because an export is built in the broker's memory.
 const MAX_EXPORT_BYTES: usize = 64 << 20;
-/// As many as a list can have.
+/// Equal to the maximum page size.
 const MAX_EXPORT_RECORDS: usize = 500;
 
-/// Answers `/api/export`: the records at `places`, which is like `0:17.3:5`, in that order.
+/// Answers `/api/export`: the records at `places`, such as `0:17.3:5`, in that order.
 pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answer {
     let most = memory_bytes.min(MAX_EXPORT_BYTES);
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
     let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {
         Refusal::wrong(format!(
-            "places are up to {MAX_EXPORT_RECORDS} of PARTITION:OFFSET, with dots between them"
+            "places must be at most {MAX_EXPORT_RECORDS} PARTITION:OFFSET pairs, separated by dots"
         ))
     })?;
     let cluster = session.cluster().await?;
@@ -49,10 +49,7 @@ pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answ
         }
     }
     if bytes > most {
-        let text = format!(
-            "these records have more than {} MiB: `milena consume -o json` exports any amount",
-            most >> 20
-        );
+        let text = format!("the export exceeds {} MiB; use `milena consume -o json` instead", most >> 20);
         return Err(Refusal::wrong(text));
     }
     let mut body = Vec::with_capacity(bytes + spans.len());
@@ -60,7 +57,7 @@ pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answ
         let gone = || {
             Refusal::new(
                 StatusCode::NOT_FOUND,
-                format!("offset {from} of partition {partition} is gone: show the list anew"),
+                format!("offset {from} of partition {partition} no longer exists; reload the list"),
             )
         };
         body.extend(lines.remove(&(partition, from)).ok_or_else(gone)?);

@@ -1,4 +1,4 @@
-//! Records that contain a text. What somebody searches for is text and nothing else.
+//! Filters records by substring. The search text is literal, never a pattern.
 
 use bytes::Bytes;
 use milena_admin::Record;
@@ -9,7 +9,7 @@ use crate::answer::Refusal;
 /// Maximum size of a compiled search text in bytes, which is enough for thousands of characters.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
 
-/// Texts that a record has to contain, in capitals or not.
+/// Case-insensitive substrings that a record must contain.
 pub struct Filter {
     key: Option<Regex>,
     value: Option<Regex>,
@@ -17,12 +17,12 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Of what somebody wants in the key, the value, and the name or value of a header.
+    /// Creates a filter on the key, the value, and the name or value of any header.
     pub fn new(key: Option<&str>, value: Option<&str>, header: Option<&str>) -> Result<Filter, Refusal> {
         Ok(Filter { key: literal(key)?, value: literal(value)?, header: literal(header)? })
     }
 
-    /// Whether a record has all that is wanted.
+    /// Returns whether the record matches all conditions.
     pub fn takes(&self, record: &Record) -> bool {
         let has = |wanted: &Option<Regex>, bytes: Option<&Bytes>| {
             wanted.as_ref().is_none_or(|wanted| bytes.is_some_and(|bytes| wanted.is_match(bytes)))
@@ -41,7 +41,7 @@ fn literal(text: Option<&str>) -> Result<Option<Regex>, Refusal> {
     let literal = |text| {
         RegexBuilder::new(&regex::escape(text)).case_insensitive(true).size_limit(MAX_PATTERN_BYTES).build()
     };
-    text.map(literal).transpose().map_err(|_| Refusal::wrong("that is too long a text to search for"))
+    text.map(literal).transpose().map_err(|_| Refusal::wrong("the search text is too long"))
 }
 
 #[cfg(test)]

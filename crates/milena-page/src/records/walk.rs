@@ -1,5 +1,5 @@
-//! A walk through the partitions of a topic in the order of time: pure, without a cluster. It says which offsets are to be read
-//! next, is shown what is there, and ends with as many records as are wanted.
+//! Merges a topic's partitions in timestamp order, without I/O. The caller asks which offsets to read next
+//! and reports the records it finds, until a page is complete.
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, str::FromStr};
 
@@ -7,57 +7,58 @@ use milena_admin::Span;
 
 use crate::answer::Refusal;
 
-/// No more offsets are read at once, of all partitions together.
+/// Maximum number of offsets per step, across all partitions.
 const MAX_OFFSETS_PER_STEP: usize = 10_000;
 
-/// A walk from the newest records back, or from a place on.
+/// A scan backward from the newest records, or forward from a position.
 pub struct Walk<R> {
     backwards: bool,
     ways: Vec<Way>,
     found: Vec<Found<R>>,
-    /// Offsets of each partition that are read next.
+    /// Number of offsets to read per partition and step.
     stride: i64,
 }
 
-/// How far the walk is in a partition.
+/// Progress of the scan in one partition.
 pub struct Way {
     partition: i32,
-    /// Where it began.
+    /// Start offset of the scan.
     begin: i64,
-    /// The next offset to read, or on the way back the one behind it.
+    /// Next offset to read; when scanning backward, that offset plus 1.
     next: i64,
-    /// Where the partition ends in that direction.
+    /// Offset at which the scan ends.
     bound: i64,
-    /// The time of the furthest record that was seen.
+    /// Timestamp of the furthest record seen.
     time: Option<i64>,
 }
 
-/// A record that is wanted.
+/// A matching record.
 pub struct Found<R> {
     partition: i32,
     offset: i64,
     time: i64,
-    /// What is shown of it.
+    /// The row to display.
     pub what: R,
 }
 
 impl Way {
-    /// From an offset towards that bound.
+    /// Starts at `next` and scans toward `bound`.
     pub fn new(partition: i32, next: i64, bound: i64) -> Way {
         Way { partition, begin: next, next, bound, time: None }
     }
 }
 
 impl<R> Walk<R> {
-    /// Through these partitions, in the order of their numbers.
+    /// Creates a scan. `ways` must be sorted by partition.
     pub fn new(backwards: bool, ways: Vec<Way>) -> Walk<R> {
         Walk { backwards, ways, found: Vec::new(), stride: 0 }
     }
 
-    /// What is to be read for that many records; nothing where all is known.
+    /// Returns the offset ranges to read next for a page of `wanted` records, or none if the page is
+    /// complete.
     pub fn next(&mut self, wanted: usize) -> Vec<Span> {
         self.sort();
-        // Partitions whose records are all further away than what is shown need not be read on.
+        // Skip partitions whose remaining records would all sort after the last one on the page.
         let last = wanted.checked_sub(1).and_then(|index| self.found.get(index)).map(|found| found.time);
         let ways = self.ways.len().max(1);
         let share = |all: usize| i64::try_from(all.div_ceil(ways)).unwrap_or(1);
@@ -75,7 +76,7 @@ impl<R> Walk<R> {
         self.ways.iter_mut().filter(is_open).map(|way| way.step(backwards, stride)).collect()
     }
 
-    /// A record that is there, and what is to be shown of it if it is wanted.
+    /// Reports a record that was read, with its row if it matches the filter.
     pub fn see(&mut self, (partition, offset, time): (i32, i64, i64), what: Option<R>) {
         let way = self.ways.binary_search_by_key(&partition, |way| way.partition).ok();
         if let Some(way) = way.and_then(|index| self.ways.get_mut(index)) {
@@ -87,7 +88,7 @@ impl<R> Walk<R> {
         }
     }
 
-    /// The records, and where to go on: behind them, and behind all that was looked through in vain.
+    /// Returns the page, and a cursor past its records and past all scanned records that did not match.
     pub fn end(mut self, wanted: usize, mut past: Past) -> (Vec<Found<R>>, Option<Past>) {
         self.sort();
         let left = self.found.split_off(wanted.min(self.found.len()));
@@ -105,7 +106,8 @@ impl<R> Walk<R> {
         (self.found, more.then_some(past))
     }
 
-    /// The time up to which every partition is looked through; that of the furthest record where all have ended.
+    /// Returns the timestamp up to which every partition was scanned, or that of the furthest record if all
+    /// have ended.
     pub fn reached(&self) -> Option<i64> {
         let open = self.ways.iter().filter(|way| way.next != way.bound).filter_map(|way| way.time);
         let all = self.ways.iter().filter_map(|way| way.time);
@@ -113,7 +115,8 @@ impl<R> Walk<R> {
         reached.filter(|time| *time >= 0)
     }
 
-    /// By time, and within a partition by offset: a record whose time is out of line counts with that of the one before it.
+    /// Sorts by timestamp but keeps offset order within a partition: an out-of-order record takes its
+    /// predecessor's timestamp.
     fn sort(&mut self) {
         self.found.sort_by_key(|found| (found.partition, found.offset));
         if self.backwards {
@@ -148,12 +151,12 @@ impl Way {
     }
 }
 
-/// Where to go on in each partition, as text in the page's address: `0:17.3:5`.
+/// Next offset per partition, encoded in the URL as `0:17.3:5`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past(BTreeMap<i32, i64>);
 
 impl Past {
-    /// The place in a partition.
+    /// Returns the next offset of a partition.
     pub fn of(&self, partition: i32) -> Option<i64> {
         self.0.get(&partition).copied()
     }
@@ -177,7 +180,9 @@ impl FromStr for Past {
             Some((partition.parse().ok()?, offset.parse().ok()?))
         };
         let places: Option<_> = text.split('.').filter(|part| !part.is_empty()).map(place).collect();
-        places.map(Past).ok_or_else(|| Refusal::wrong("past is no place in a topic"))
+        places
+            .map(Past)
+            .ok_or_else(|| Refusal::wrong("past must be PARTITION:OFFSET pairs, separated by dots"))
     }
 }
 
@@ -187,10 +192,10 @@ mod tests {
 
     use super::*;
 
-    /// Times of the records by offset; none where compaction has taken one out.
+    /// Timestamps by offset; `None` for a record removed by compaction.
     type Log = Vec<Option<i64>>;
 
-    /// One page after the other, as somebody clicks on.
+    /// Reads all pages in sequence.
     fn pages(
         logs: &[Log],
         backwards: bool,

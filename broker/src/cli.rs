@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_contract_has_its_defaults() {
+    fn default_flags() {
         let cli = Cli::parse_from(["milena-broker"]);
         assert_eq!(cli.listen, SocketAddr::from(([127, 0, 0, 1], 9092)));
         assert_eq!(cli.data_dir, [PathBuf::from("./milena-data")]);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_named_as_here_or_as_in_kafka() {
+    fn log_dirs_config_overrides_data_dir() {
         let paths = |args: &[&str]| {
             let cli = Cli::parse_from([&["milena-broker"], args].concat()).with_log_dirs();
             assert!(cli.config.iter().all(|(key, _)| !key.starts_with("log.dir")));

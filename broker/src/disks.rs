@@ -1,22 +1,22 @@
 //! Manages this broker's log directories: replica placement, moves between directories, retention, compaction
 //! and cleanup. Reads and writes are in [`milena_replicas`], which does not depend on this module.
 
-mod away;
+mod case_collisions;
 mod cleaner;
 mod housekeeping;
-mod leftovers;
 mod manager;
 mod moves;
 mod open;
+mod orphans;
 mod placement;
 mod removals;
-mod spelling;
+mod soft_deleted;
 
-pub use away::sizes as sizes_of_deleted;
-pub use leftovers::unserved;
 pub use manager::Manager;
 pub use milena_node::{
     node::generation,
     retention::{cleaner_limits, retain},
 };
 pub use moves::{Move, Moves};
+pub use orphans::unserved;
+pub use soft_deleted::sizes as sizes_of_deleted;

@@ -15,7 +15,7 @@ use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{page::Served, process::BrokerProcess, traffic::Recorder};
+use crate::{page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 
 /// Maximum number of connections: the kubelet, scrapers, and browsers with 6 each. A new connection evicts
 /// another, so that probes are always answered.
@@ -39,7 +39,7 @@ struct Site {
 /// Serves `/livez`, `/readyz`, `/metrics` and the web console for the life of the process.
 pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
     let traffic = Recorder::start(process.clone());
-    let page = Served::page(process.clone(), traffic.clone());
+    let page = ConsoleHost::page(process.clone(), traffic.clone());
     let site = Arc::new(Site {
         process,
         traffic,

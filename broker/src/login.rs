@@ -44,14 +44,14 @@ use passwords::Passwords;
 pub use tokens::Tokens;
 
 /// Minimum interval between re-authentications on a connection.
-const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
+const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Memory budget in bytes for large messages from unauthenticated clients. Passwords and ServiceAccount
 /// tokens are too small to need it.
-const MEMORY: usize = 16 << 20;
+const UNAUTHENTICATED_MEMORY_BYTES: usize = 16 << 20;
 
 /// Maximum number of cached principal mapping rule sets, which is more than a cluster has listeners.
-const RULES: usize = 64;
+const MAX_CACHED_RULES: usize = 64;
 
 /// Authentication state shared by all connections.
 pub struct Logins {
@@ -67,7 +67,7 @@ pub struct Logins {
     /// Parsed principal mapping rules by their text, because parsing costs more than applying them.
     rules: Mutex<HashMap<String, Arc<MappingRules>>>,
     /// Ensures that the warning about unencrypted credentials is logged once.
-    readable: Once,
+    plaintext_warning: Once,
 }
 
 impl Logins {
@@ -79,9 +79,12 @@ impl Logins {
             tokens: Tokens::default(),
             mechanisms: OnceLock::new(),
             passwords: Passwords::default(),
-            memory: Limits::new(MEMORY.min(milena_node::memory::budgets().small_budget_bytes()), usize::MAX),
+            memory: Limits::new(
+                UNAUTHENTICATED_MEMORY_BYTES.min(milena_node::memory::budgets().small_budget_bytes()),
+                usize::MAX,
+            ),
             rules: Mutex::default(),
-            readable: Once::new(),
+            plaintext_warning: Once::new(),
         }
     }
 
@@ -107,7 +110,7 @@ impl Logins {
         if let Some(rules) = known.get(text) {
             return Ok(rules.clone());
         }
-        if known.len() >= RULES {
+        if known.len() >= MAX_CACHED_RULES {
             known.clear();
         }
         let rules = Arc::new(MappingRules::parse(text)?);
@@ -205,11 +208,11 @@ impl Login {
         let authentication = listener.authentication.as_ref();
         let mechanism = authentication.and_then(Mechanism::of);
         if let Some(authentication) = authentication.filter(|_| mechanism.is_none()) {
-            peer.principal.store(Arc::new(named_by_certificate(logins, peer, authentication)?));
+            peer.principal.store(Arc::new(certificate_principal(logins, peer, authentication)?));
         }
         let is_secret = matches!(mechanism, Some(Mechanism::Plain | Mechanism::OAuthBearer));
         if is_secret && listener.tls.is_none() {
-            logins.readable.call_once(|| {
+            logins.plaintext_warning.call_once(|| {
                 let listener = &listener.name;
                 warn!(
                     listener,
@@ -236,7 +239,7 @@ impl Login {
     pub fn begins_again(&self, frame: &[u8]) -> bool {
         self.ends.is_some()
             && frame.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
-            && self.begun_again.is_none_or(|begun| begun.elapsed() >= BETWEEN_LOGINS)
+            && self.begun_again.is_none_or(|begun| begun.elapsed() >= MIN_REAUTH_INTERVAL)
     }
 
     /// Returns whether the session has expired.
@@ -286,7 +289,7 @@ impl Login {
                     Err(reason) => {
                         let response = SaslAuthenticateResponse::default()
                             .with_error_code(ResponseError::SaslAuthenticationFailed.code())
-                            .with_error_message(Some(self.told(&reason)));
+                            .with_error_message(Some(self.error_message(&reason)));
                         let answer = respond::<SaslAuthenticateRequest>(&head, &response).ok();
                         Err(Failure { reason, answer })
                     }
@@ -385,7 +388,7 @@ impl Login {
     }
 
     /// Returns the error message for the client, in Kafka's wording.
-    fn told(&self, reason: &Denied) -> StrBytes {
+    fn error_message(&self, reason: &Denied) -> StrBytes {
         let what = if self.ends.is_some() { "re-authentication" } else { "authentication" };
         let usual = || {
             let mechanism = self.mechanism();
@@ -412,7 +415,7 @@ fn check_same(before: &ArcSwap<Principal>, now: &Principal) -> Result<(), Denied
 }
 
 /// Returns the principal of the client's certificate.
-fn named_by_certificate(
+fn certificate_principal(
     logins: &Logins,
     peer: &Peer,
     authentication: &ListenerAuthentication,

@@ -1,7 +1,7 @@
 //! Connects the web console to this process: client configuration for the cluster, and the traffic of all
 //! brokers.
 
-mod reach;
+mod connect;
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
 use crate::{process::BrokerProcess, traffic::Recorder};
-use reach::{SameCluster, choose, login_ways, sasl_for};
+use connect::{SameCluster, choose, login_ways, sasl_for};
 
 /// Timeout for fetching another broker's traffic samples.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,19 +27,19 @@ const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
 /// The console's [`Host`], backed by the brokers of this process.
-pub struct Served {
+pub struct ConsoleHost {
     process: Arc<dyn BrokerProcess>,
     recorder: Arc<Recorder>,
 }
 
-impl Served {
+impl ConsoleHost {
     /// Creates the console for these brokers.
     pub fn page(process: Arc<dyn BrokerProcess>, recorder: Arc<Recorder>) -> Page {
-        Page::new(Arc::new(Served { process, recorder }))
+        Page::new(Arc::new(ConsoleHost { process, recorder }))
     }
 }
 
-impl Host for Served {
+impl Host for ConsoleHost {
     fn client(&self, credentials: Option<&Credentials>) -> Result<Config, LogIn> {
         let brokers = self.process.brokers();
         let mut addresses = Vec::new();
@@ -112,7 +112,7 @@ impl Host for Served {
     }
 }
 
-impl Served {
+impl ConsoleHost {
     /// Returns the pod IPs of live brokers in other processes.
     fn other_pods(&self) -> Vec<Arc<str>> {
         let own = self.process.brokers();

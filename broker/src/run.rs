@@ -32,19 +32,19 @@ use crate::{
 
 mod control;
 pub(crate) mod embedded;
-mod former_rates;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
+mod legacy_throttles;
 mod settings;
 
-use settings::Started;
+use settings::StartupConfig;
 
 /// Maximum time to wait for leadership to move at shutdown.
-const HAND_OVER: Duration = Duration::from_secs(10);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time to keep redirecting clients to the new leaders. Active clients send requests more often than this.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REDIRECT_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum time to wait for in-flight requests at shutdown.
-const LAST_ANSWERS: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The open file limit on macOS (`OPEN_MAX`), which applies even if the hard limit is reported as unlimited.
 const MACOS_FILES: u64 = 10_240;
@@ -55,9 +55,9 @@ const MACOS_FILES: u64 = 10_240;
 /// A one-line reason why the broker could not start or continue.
 pub fn run(cli: Cli) -> Result<(), String> {
     if let Some(command) = &cli.command {
-        return control::send_order(embedded::main_dir(&cli)?, command);
+        return control::send_command(embedded::main_dir(&cli)?, command);
     }
-    allow_many_files();
+    raise_open_file_limit();
     if cli.archive.object_storage.is_some() {
         milena_control::cluster::Features::announce_object_storage();
     }
@@ -88,7 +88,7 @@ pub fn run(cli: Cli) -> Result<(), String> {
 
 /// Raises the open file limit to the maximum. Each active log and connection needs a descriptor, and the
 /// usual limit is 1,024.
-fn allow_many_files() {
+fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raise_to = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     if let Err(error) = raise_to(limit.maximum).or_else(|_| raise_to(Some(MACOS_FILES))) {
@@ -109,7 +109,7 @@ impl Running {
     /// on `internal`.
     pub async fn start(
         broker: Arc<Broker>,
-        started: Started,
+        started: StartupConfig,
         listeners: Vec<Listener>,
         internal: Option<Listener>,
     ) -> Running {
@@ -163,13 +163,13 @@ impl Running {
         }
         let mut changes = self.broker.node.view_changes();
         let moved = async { while can_move() && changes.changed().await.is_ok() {} };
-        if timeout(HAND_OVER, moved).await.is_err() {
+        if timeout(HANDOVER_TIMEOUT, moved).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
                 "timed out handing over leadership; some partitions will be briefly unavailable"
             );
         }
-        sleep(FAREWELL).await;
+        sleep(REDIRECT_PERIOD).await;
     }
 
     /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.
@@ -177,10 +177,10 @@ impl Running {
         let begun = Instant::now();
         self.stop.send_replace(true);
         let abort = self.server.abort_handle();
-        if timeout(LAST_ANSWERS, self.server).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.server).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
-                "closing connections whose requests are still in flight after {LAST_ANSWERS:?}"
+                "closing connections whose requests are still in flight after {DRAIN_TIMEOUT:?}"
             );
             abort.abort();
         }
@@ -193,7 +193,7 @@ impl Running {
 }
 
 /// Default address of the web console in standalone mode.
-const USUAL_PAGE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
+const DEFAULT_CONSOLE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 
 /// Binds the HTTP listener if an address is configured. Connections wait in the backlog until it is served.
 async fn listen_http(cli: &Cli) -> Result<Option<Listener>, String> {
@@ -268,7 +268,7 @@ mod tests {
     use crate::testing;
 
     #[tokio::test(start_paused = true)]
-    async fn clients_are_told_the_new_leaders_for_a_moment() {
+    async fn handover_keeps_redirecting_clients_briefly() {
         let folder = tempfile::tempdir().unwrap();
         let (broker, partition) = (testing::broker(folder.path()), Arc::new(leads(4)));
         let led_by = |leader: i32| {
@@ -295,6 +295,6 @@ mod tests {
         broker.node.announce_change();
         let moved = tokio::time::Instant::now();
         handing_over.await;
-        assert!((FAREWELL..HAND_OVER).contains(&moved.elapsed()), "{:?}", moved.elapsed());
+        assert!((REDIRECT_PERIOD..HANDOVER_TIMEOUT).contains(&moved.elapsed()), "{:?}", moved.elapsed());
     }
 }

@@ -1,10 +1,10 @@
 //! The broker's schema registry. Its state is the topic `_schemas`, which each broker reads on demand,
 //! without a background task. The partition's leader writes, and the other brokers forward writes to it.
 
-mod demand;
+mod authorization;
 mod reader;
-mod rights;
 mod source;
+mod validation;
 mod writer;
 
 use std::{
@@ -27,8 +27,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub use demand::{Freshness, check_records};
 use reader::Reader;
+pub use validation::{Freshness, check_records};
 
 /// How long a request waits for the topic to have a leader that answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ pub struct Schemas {
     peers: Arc<Peers>,
     reader: Mutex<Reader>,
     /// Number of topic reads started.
-    looks: AtomicU64,
+    reads_started: AtomicU64,
     /// Held from a decision until its records are committed.
     writing: Mutex<()>,
     metrics: SchemaMetrics,
@@ -85,8 +85,8 @@ pub struct Schemas {
 impl Schemas {
     /// Creates a registry that has not read the topic yet.
     pub fn new(peers: Arc<Peers>, metrics: SchemaMetrics) -> Schemas {
-        let (reader, looks, writing) = Default::default();
-        Schemas { node: peers.node.clone(), peers, reader, looks, writing, metrics }
+        let (reader, reads_started, writing) = Default::default();
+        Schemas { node: peers.node.clone(), peers, reader, reads_started, writing, metrics }
     }
 
     /// Handles a request from the operator or this process, without authorization.
@@ -145,7 +145,7 @@ impl Schemas {
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
         let decide = async |snapshot: &SchemaSnapshot| {
-            rights::decide(&self.node, requester, request, &|rights| {
+            authorization::decide(&self.node, requester, request, &|rights| {
                 aside(is_long, || watched(|| milena_registry::answer(&snapshot.registry, request, rights)))
             })
             .await
@@ -177,7 +177,7 @@ impl Schemas {
         })?;
         let reply = Box::pin(self.write(question, request, &snapshot, outcome)).await?;
         if let Some(requester) = requester.filter(|_| reply.status < 300) {
-            rights::audit_change(&self.node, requester, request.method, &question.target);
+            authorization::audit_change(&self.node, requester, request.method, &question.target);
         }
         Ok(reply)
     }

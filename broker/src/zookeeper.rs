@@ -2,9 +2,9 @@
 //! depends on it. `milena-zookeeper` implements the protocol; this module adds sockets, the clock and cluster
 //! access.
 
+mod changes;
+mod cluster_view;
 mod connection;
-mod fulfil;
-mod picture;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -32,24 +32,24 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use picture::Picture;
+use cluster_view::ClusterView;
 
 /// Maximum number of connections and of sessions.
 const MAX_CLIENTS: usize = 10_000;
-/// Bytes of the memory limit per connection. Its small frames are not counted in `Room::buffers`.
+/// Bytes of the memory limit per connection. Its small frames are not counted in `Shared::buffers`.
 const BYTES_PER_CLIENT: usize = 512 << 10;
 /// Limits on what clients may store: the number of znodes, and the bytes of znodes and watches.
 const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
 /// Maximum number of unsent frames before a client is disconnected. Each watch fires once, and the client
 /// sets its watches again when it reconnects.
-const UNSENT: usize = 10_000;
+const MAX_UNSENT_FRAMES: usize = 10_000;
 
 /// Returns the broker that executes cluster changes: the first running one in this process.
 pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 
 /// State shared by all connections of the listener.
-struct Room {
-    server: Mutex<Server<Picture>>,
+struct Shared {
+    server: Mutex<Server<ClusterView>>,
     outgoing: Mutex<HashMap<ConnectionId, mpsc::Sender<Bytes>>>,
     /// Memory of requests that are arriving and of responses that are not sent yet.
     buffers: Arc<MemoryPool>,
@@ -75,9 +75,9 @@ pub async fn serve(
     let budgets = memory::process_budgets();
     let connections =
         budgets.limit().map_or(MAX_CLIENTS, |limit| (limit / BYTES_PER_CLIENT).min(MAX_CLIENTS));
-    let room = Arc::new(Room {
+    let shared = Arc::new(Shared {
         server: Mutex::new(Server::new(
-            Picture { image, advertised, control: control.clone() },
+            ClusterView { image, advertised, control: control.clone() },
             Limits { bytes: LIMITS.bytes.min(memory::budgets().small_budget_bytes()), ..LIMITS },
             MAX_CLIENTS,
             now,
@@ -91,23 +91,23 @@ pub async fn serve(
         connections: AtomicU64::new(0),
         began: Notify::new(),
     });
-    tokio::spawn(room.clone().follow_cluster());
-    tokio::spawn(room.clone().end_sessions());
+    tokio::spawn(shared.clone().follow_cluster());
+    tokio::spawn(shared.clone().end_sessions());
     let slots = Arc::new(Semaphore::new(connections));
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
             // ZooKeeper clients do not authenticate, so ACLs cannot be enforced on them.
-            Ok(_) if room.asks_for_rights() => {
+            Ok(_) if shared.has_authorization() => {
                 debug!(
                     "rejected a ZooKeeper client: the cluster has authorization enabled (spec.authorization)"
                 );
             }
             Ok(connection) => {
-                let room = room.clone();
+                let shared = shared.clone();
                 tokio::spawn(async move {
                     let _slot = slot;
-                    if let Err(error) = room.converse(connection).await {
+                    if let Err(error) = shared.serve_connection(connection).await {
                         debug!(%error, "the connection of a ZooKeeper client ended");
                     }
                 });
@@ -120,13 +120,13 @@ pub async fn serve(
     }
 }
 
-impl Room {
+impl Shared {
     fn now(&self) -> Now {
         Now { unix_ms: clock::now_ms(), uptime: self.started.elapsed() }
     }
 
     /// Returns whether authorization is enabled.
-    fn asks_for_rights(&self) -> bool {
+    fn has_authorization(&self) -> bool {
         self.control.image().borrow().users.authorization.is_some()
     }
 
@@ -141,9 +141,9 @@ impl Room {
     }
 
     /// Runs `act` on the server with the latest metadata image, and sends the resulting output.
-    fn with<T>(&self, act: impl FnOnce(&mut Server<Picture>, Now) -> T) -> T {
+    fn with<T>(&self, act: impl FnOnce(&mut Server<ClusterView>, Now) -> T) -> T {
         let mut server = self.server.lock();
-        self.show_newest(&mut server);
+        self.refresh_metadata(&mut server);
         let done = act(&mut server, self.now());
         // Queue under the server's lock, so that each client receives events in order.
         let mut outgoing = self.outgoing.lock();
@@ -165,7 +165,7 @@ impl Room {
         done
     }
 
-    fn show_newest(&self, server: &mut Server<Picture>) {
+    fn refresh_metadata(&self, server: &mut Server<ClusterView>) {
         let image = self.control.image().borrow().clone();
         let shown = server.cluster();
         if Arc::ptr_eq(&shown.image, &image) {
@@ -177,7 +177,7 @@ impl Room {
             false => Default::default(),
         };
         let topics: BTreeSet<&str> = changed.iter().chain(&gone).map(|topic| &*topic.name).collect();
-        server.show(Picture { image, advertised, control: self.control.clone() }, &topics);
+        server.show(ClusterView { image, advertised, control: self.control.clone() }, &topics);
     }
 
     /// Fires watches when the metadata changes.
@@ -185,7 +185,7 @@ impl Room {
         let mut images = self.control.image();
         while images.changed().await.is_ok() {
             self.with(|_, _| ());
-            if self.asks_for_rights() {
+            if self.has_authorization() {
                 self.outgoing.lock().clear();
             }
         }

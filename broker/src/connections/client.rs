@@ -25,7 +25,7 @@ use super::{invalid, login, pipeline::Pipeline};
 use crate::{api, broker::Broker, reports};
 
 /// Interval between checks for a disconnected client during a slow request.
-const STILL_THERE: Duration = Duration::from_secs(1);
+const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// State of a client connection.
 struct Client {
@@ -44,13 +44,13 @@ struct Client {
 /// An event of the connection loop.
 enum Event {
     /// The response to the oldest pending Produce request is ready.
-    Answer,
+    ResponseReady,
     /// A request arrived, or the read failed or timed out.
     Frame(Result<io::Result<Option<Frame>>, Elapsed>),
     /// The broker is stopping.
     Stop,
     /// A pending request is slow; check that the client is still connected.
-    Long,
+    SlowRequest,
     /// The quota throttle has ended.
     Unmuted,
 }
@@ -73,7 +73,7 @@ pub async fn serve(
     }
     let mut reader = FrameReader::default();
     // Boxed, so that the future's memory is freed after authentication.
-    let entering = Box::pin(login::enter(connection, &mut reader, &broker));
+    let entering = Box::pin(login::authenticate(connection, &mut reader, &broker));
     let entered = tokio::select! {
         entered = entering => entered?,
         () = super::stopped(&mut stop) => return Ok(()),
@@ -95,14 +95,14 @@ pub async fn serve(
         let reads = !ends && muted_until.is_none();
         let event = tokio::select! {
             biased;
-            () = client.pipeline.ready() => Event::Answer,
+            () = client.pipeline.ready() => Event::ResponseReady,
             frame = timeout(config.max_idle, next), if reads && client.pipeline.has_room() => Event::Frame(frame),
             () = sleep_until(muted_until.unwrap_or_else(Instant::now)), if muted_until.is_some() => Event::Unmuted,
             () = super::stopped(&mut stop), if !ends => Event::Stop,
-            () = sleep(STILL_THERE), if !client.pipeline.is_empty() => Event::Long,
+            () = sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() => Event::SlowRequest,
         };
         match event {
-            Event::Answer => client.answer_oldest().await?,
+            Event::ResponseReady => client.answer_oldest().await?,
             Event::Frame(Ok(frame)) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
                     // Brokers are few, so size the buffers regardless of the number of clients.
@@ -118,7 +118,7 @@ pub async fn serve(
                 Some(frame) if login.begins_again(&frame.bytes) => {
                     client.answer_waiting().await?;
                     let Client { connection, broker, .. } = &mut client;
-                    let entering = login::enter_again(connection, &mut reader, broker, &mut login, frame);
+                    let entering = login::reauthenticate(connection, &mut reader, broker, &mut login, frame);
                     ends = !Box::pin(entering).await?;
                 }
                 Some(_) if login.has_ended() => {
@@ -137,8 +137,8 @@ pub async fn serve(
             Event::Frame(Err(_)) if client.pipeline.is_empty() => return Err(idle(config.max_idle)),
             Event::Frame(Err(_)) => {}
             Event::Stop => return client.answer_waiting().await,
-            Event::Long if client.connection.is_closed() => return Ok(()),
-            Event::Long => {}
+            Event::SlowRequest if client.connection.is_closed() => return Ok(()),
+            Event::SlowRequest => {}
             Event::Unmuted => client.muted_until = None,
         }
     }
@@ -210,7 +210,7 @@ impl Client {
             tokio::select! {
                 biased;
                 () = self.pipeline.ready() => self.answer_oldest().await?,
-                () = sleep(STILL_THERE) => self.connection.check_open()?,
+                () = sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         }
         Ok(())
@@ -230,7 +230,7 @@ impl Client {
             tokio::select! {
                 biased;
                 answer = &mut answer => break answer,
-                () = sleep(STILL_THERE) => self.connection.check_open()?,
+                () = sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         };
         metrics.add_stage(&mut timer, RequestStage::Log, worked);

@@ -22,7 +22,7 @@ use crate::{
 ///
 /// # Errors
 /// Authentication failed or timed out.
-pub async fn enter(
+pub async fn authenticate(
     mut connection: Connection,
     reader: &mut FrameReader,
     broker: &Arc<Broker>,
@@ -48,13 +48,13 @@ pub async fn enter(
             Ok(true) => Ok(Some((connection, login))),
             Ok(false) => Ok(None),
             Err(error) if is_http(&error) && login.takes_tokens() => {
-                give_token(connection, reader, broker).await.map(|()| None)
+                serve_token_endpoint(connection, reader, broker).await.map(|()| None)
             }
             Err(error) => Err(error),
         }
     };
     tokio::select! {
-        entered = timeout(config.login_time, entered) => entered.unwrap_or_else(|_| Err(late(&config.login_time))),
+        entered = timeout(config.login_time, entered) => entered.unwrap_or_else(|_| Err(timed_out(&config.login_time))),
         () = place.lost() => {
             let message = "too many connections are waiting to authenticate (milena.login.max.connections)";
             Err(io::Error::new(io::ErrorKind::ConnectionAborted, message))
@@ -66,7 +66,7 @@ pub async fn enter(
 ///
 /// # Errors
 /// Authentication failed or timed out.
-pub async fn enter_again(
+pub async fn reauthenticate(
     connection: &mut Connection,
     reader: &mut FrameReader,
     broker: &Arc<Broker>,
@@ -75,7 +75,7 @@ pub async fn enter_again(
 ) -> io::Result<bool> {
     let time = broker.node.config().login_time;
     let exchanged = timeout(time, exchange(connection, reader, broker, login, Some(first))).await;
-    exchanged.unwrap_or_else(|_| Err(late(&time)))
+    exchanged.unwrap_or_else(|_| Err(timed_out(&time)))
 }
 
 /// Answers SASL messages until the client is authenticated. Returns false if it disconnected.
@@ -124,7 +124,7 @@ async fn exchange(
 }
 
 /// Serves the HTTP token endpoint for librdkafka on this connection.
-async fn give_token(
+async fn serve_token_endpoint(
     connection: Connection,
     reader: &mut FrameReader,
     broker: &Arc<Broker>,
@@ -140,7 +140,7 @@ fn refused(reason: Denied) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }
 
-fn late(time: &Duration) -> io::Error {
+fn timed_out(time: &Duration) -> io::Error {
     io::Error::new(
         io::ErrorKind::TimedOut,
         format!("authentication did not complete within {time:?} (milena.login.timeout.ms)"),

@@ -12,7 +12,7 @@ use crate::api::{Appended, CallError, Outcomes};
 /// Maximum number of pending requests. At this limit, the connection is not read.
 const MAX_WAITING_PRODUCES: usize = 16;
 /// Capacity in bytes that the response buffer keeps between responses.
-const KEPT_FRAME: usize = 256;
+const RETAINED_FRAME_BYTES: usize = 256;
 
 /// Pending requests, oldest first, and reusable buffers.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Pipeline {
     /// The connection must be closed instead.
     pub fn take_answer(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
-        self.frame.shrink_to(KEPT_FRAME);
+        self.frame.shrink_to(RETAINED_FRAME_BYTES);
         let Some(first) = self.waiting.pop_front() else { return Ok(None) };
         self.outcomes = first.request.answer(&mut self.frame)?;
         Ok(Some((&self.frame, first.timer)))

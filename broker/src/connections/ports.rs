@@ -15,11 +15,11 @@ use super::{client, stopped};
 use crate::broker::Broker;
 
 /// Delay before retrying a listener that failed to open.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// An open listener.
 struct Port {
-    entrance: Arc<ArcSwap<ListenerState>>,
+    state: Arc<ArcSwap<ListenerState>>,
     /// Stops the accept loop.
     close: watch::Sender<bool>,
 }
@@ -51,7 +51,7 @@ pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: 
                 stopped(&mut stop).await;
                 break;
             },
-            () = sleep(AGAIN), if !is_done => {}
+            () = sleep(RETRY_DELAY), if !is_done => {}
         }
     }
     ports.open.into_values().for_each(Port::close);
@@ -61,7 +61,7 @@ pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: 
 impl Port {
     fn close(self) {
         self.close.send_replace(true);
-        self.entrance.load().close();
+        self.state.load().close();
     }
 }
 
@@ -107,24 +107,24 @@ impl Ports {
     async fn change(&mut self, listener: ServedListener) -> Result<(), String> {
         let port = listener.port;
         if let Some(open) = self.open.get(&port) {
-            let before = open.entrance.load_full();
+            let before = open.state.load_full();
             if *before.listener != listener {
-                open.entrance.store(Arc::new(ListenerState::new(listener)?.replacing(&before)));
+                open.state.store(Arc::new(ListenerState::new(listener)?.replacing(&before)));
             }
             return Ok(());
         }
-        let entrance = ListenerState::new(listener)?;
-        let name = entrance.listener.name.clone();
+        let state = ListenerState::new(listener)?;
+        let name = state.listener.name.clone();
         let address = SocketAddr::new(self.first.ip(), port);
         let socket = match self.bound.iter().position(|bound| bound.address().port() == port) {
             Some(place) => self.bound.swap_remove(place),
             None => Listener::bind(address, "spec.listeners of the KafkaCluster").await?,
         };
         debug!(broker = self.broker.node.id, listener = name, port, "opened listener");
-        let entrance = Arc::new(ArcSwap::from_pointee(entrance));
+        let state = Arc::new(ArcSwap::from_pointee(state));
         let close = watch::Sender::new(false);
-        self.tasks.spawn(accept(socket, entrance.clone(), self.broker.clone(), close.subscribe()));
-        self.open.insert(port, Port { entrance, close });
+        self.tasks.spawn(accept(socket, state.clone(), self.broker.clone(), close.subscribe()));
+        self.open.insert(port, Port { state, close });
         Ok(())
     }
 }
@@ -132,7 +132,7 @@ impl Ports {
 /// Accepts connections until the listener is closed, and returns once they have all ended.
 async fn accept(
     listener: Listener,
-    entrance: Arc<ArcSwap<ListenerState>>,
+    state: Arc<ArcSwap<ListenerState>>,
     broker: Arc<Broker>,
     mut close: watch::Receiver<bool>,
 ) {
@@ -141,7 +141,7 @@ async fn accept(
         tokio::select! {
             () = stopped(&mut close) => break,
             accepted = listener.accept() => match accepted {
-                Ok(connection) => admit(&mut connections, connection, entrance.load_full(), &broker),
+                Ok(connection) => admit(&mut connections, connection, state.load_full(), &broker),
                 Err(error) => pause_after(&error).await,
             },
             Some(_) = connections.join_next() => {}
@@ -154,7 +154,7 @@ async fn accept(
 fn admit(
     connections: &mut JoinSet<()>,
     connection: Connection,
-    entrance: Arc<ListenerState>,
+    state: Arc<ListenerState>,
     broker: &Arc<Broker>,
 ) {
     let from = connection.peer().remote;
@@ -176,12 +176,12 @@ fn admit(
     let span = info_span!("connection", peer = %from);
     let serve = async move {
         let _slot = slot;
-        let mut closed = entrance.closed();
+        let mut closed = state.closed();
         let admitted = tokio::select! {
-            admitted = entrance.admit(connection, &broker.node.limits.handshakes) => admitted,
+            admitted = state.admit(connection, &broker.node.limits.handshakes) => admitted,
             () = stopped(&mut closed) => return,
         };
-        let listener = entrance.listener.name.as_str();
+        let listener = state.listener.name.as_str();
         match admitted {
             Ok(connection) => {
                 if let Err(error) = client::serve(connection, broker.clone(), closed).await {
@@ -199,7 +199,7 @@ fn admit(
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => {
                 broker.node.metrics.failed_handshakes.inc();
-                let way = entrance.listener.authentication.as_ref();
+                let way = state.listener.authentication.as_ref();
                 if way.is_some_and(|way| way.kind == AuthenticationType::Tls) {
                     broker.node.trail.login_refused(
                         &Denied::silently(error.to_string()),

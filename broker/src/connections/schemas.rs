@@ -1,6 +1,6 @@
 //! The schema registry's listener, which serves both HTTP and HTTPS.
 
-mod door;
+mod security;
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use tokio::{
 use tracing::debug;
 
 use crate::broker::Broker;
-use door::{Doors, Visitor};
+use security::{RegistryClient, SecurityCache};
 
 /// Maximum number of connections. A new connection evicts another, whose client reconnects.
 const MAX_CONNECTIONS: usize = 1024;
@@ -42,18 +42,21 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the broker of this process that currently serves the registry.
-pub type Answering = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
+pub type BrokerProvider = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
 
 struct Port {
-    broker: Answering,
-    doors: Doors,
+    broker: BrokerProvider,
+    security_cache: SecurityCache,
     long_bodies: Semaphore,
 }
 
 /// Serves the registry for as long as the process lives.
-pub async fn serve_schemas(listener: Listener, broker: Answering) {
-    let port =
-        Arc::new(Port { broker, doors: Doors::default(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
+pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
+    let port = Arc::new(Port {
+        broker,
+        security_cache: SecurityCache::default(),
+        long_bodies: Semaphore::new(MAX_LONG_BODIES),
+    });
     // Each connection may buffer its headers and a short body.
     let (places, most) = (
         PendingConnections::default(),
@@ -84,22 +87,22 @@ pub async fn serve_schemas(listener: Listener, broker: Answering) {
 impl Port {
     async fn serve(&self, connection: Connection) -> io::Result<()> {
         // Do not hold on to the broker, which may stop while the connection stays open.
-        let (connection, visitor) = {
+        let (connection, client) = {
             let node = (self.broker)().ok_or(io::ErrorKind::NotConnected)?.node.clone();
             connection.prepare(&node.config(), 1)?;
-            let door = self.doors.current(&node);
-            let connection = Box::pin(door.admit(connection, &node)).await?;
-            let visitor = Visitor::new(&connection, door);
-            (connection, visitor)
+            let security = self.security_cache.current(&node);
+            let connection = Box::pin(security.admit(connection, &node)).await?;
+            let client = RegistryClient::new(&connection, security);
+            (connection, client)
         };
-        let visitor = &visitor;
-        let handle = |request| async move { respond(self.answer(visitor, request).await) };
+        let client = &client;
+        let handle = |request| async move { respond(self.answer(client, request).await) };
         HTTP.serve(connection, handle).await.map_err(io::Error::other)
     }
 
-    async fn answer(&self, visitor: &Visitor, request: Request<Incoming>) -> Reply {
+    async fn answer(&self, client: &RegistryClient, request: Request<Incoming>) -> Reply {
         let Some(broker) = (self.broker)() else { return Error::new(503, "No broker is running").into() };
-        let reply = self.answer_by(&broker, visitor, request).await.unwrap_or_else(Reply::from);
+        let reply = self.answer_by(&broker, client, request).await.unwrap_or_else(Reply::from);
         broker.schemas.count_request(reply.status);
         reply
     }
@@ -107,7 +110,7 @@ impl Port {
     async fn answer_by(
         &self,
         broker: &Broker,
-        visitor: &Visitor,
+        client: &RegistryClient,
         request: Request<Incoming>,
     ) -> Result<Reply, Error> {
         let (head, body) = request.into_parts();
@@ -120,8 +123,8 @@ impl Port {
             return Err(Error::new(Error::FORBIDDEN, message));
         }
         let authorization = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
-        let requester = visitor
-            .log_in(broker, self.doors.current(&broker.node), authorization)
+        let requester = client
+            .log_in(broker, self.security_cache.current(&broker.node), authorization)
             .await
             .map_err(|denied| {
                 Error::new(

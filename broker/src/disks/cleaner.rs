@@ -26,7 +26,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 /// Interval at which a throttled thread checks for shutdown.
-const NAP: Duration = Duration::from_millis(200);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Schedules compaction rounds.
 pub struct Cleaner {
@@ -230,7 +230,7 @@ impl Pace for Pool {
     fn charge(&self, bytes: u64) -> bool {
         let mut wait = self.throttle.lock().charge(self.began.elapsed(), bytes);
         while !wait.is_zero() && !self.stop.load(Ordering::Acquire) {
-            let nap = wait.min(NAP);
+            let nap = wait.min(STOP_CHECK_INTERVAL);
             std::thread::sleep(nap);
             wait = wait.saturating_sub(nap);
         }

@@ -9,15 +9,15 @@ use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock a
 use parking_lot::Mutex;
 use tracing::{error, info};
 
-use super::{away::make_room, cleaner::Cleaner};
+use super::{cleaner::Cleaner, soft_deleted::purge_if_low_on_space};
 
 /// Interval for persisting the current time, which the next start uses to detect clock jumps.
-const NOTE_TIME: Duration = Duration::from_secs(300);
+const PERSIST_TIME_INTERVAL: Duration = Duration::from_secs(300);
 /// Environment variable that the kubelet sets in every container.
-const IN_POD: &str = "KUBERNETES_SERVICE_HOST";
+const POD_ENV_VAR: &str = "KUBERNETES_SERVICE_HOST";
 /// In a pod, paths on the kubelet's file system and on the node's image file system.
-const OF_KUBELET: &str = "/etc/hosts";
-const OF_IMAGES: &str = "/";
+const KUBELET_FS_PATH: &str = "/etc/hosts";
+const IMAGE_FS_PATH: &str = "/";
 
 /// Timers of the maintenance tasks.
 #[derive(Default)]
@@ -36,8 +36,9 @@ impl Housekeeping {
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
-        for dir in node.dirs.in_service().filter(|_| std::env::var_os(IN_POD).is_some()) {
-            if let Some(percent) = dir.reserve_space_for_kubelet(Path::new(OF_KUBELET), Path::new(OF_IMAGES))
+        for dir in node.dirs.in_service().filter(|_| std::env::var_os(POD_ENV_VAR).is_some()) {
+            if let Some(percent) =
+                dir.reserve_space_for_kubelet(Path::new(KUBELET_FS_PATH), Path::new(IMAGE_FS_PATH))
             {
                 info!(
                     directory = %dir.path().display(), percent,
@@ -45,7 +46,7 @@ impl Housekeeping {
                 );
             }
         }
-        Housekeeping { since_time_noted: NOTE_TIME, ..Housekeeping::default() }
+        Housekeeping { since_time_noted: PERSIST_TIME_INTERVAL, ..Housekeeping::default() }
     }
 
     /// Runs the tasks that are due. `passed` is the time since the last call.
@@ -57,7 +58,7 @@ impl Housekeeping {
             dir.measure_free_space(config.log_dir_reserved);
             dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
         }
-        make_room(dirs, node);
+        purge_if_low_on_space(dirs, node);
         let full = dirs.in_service().filter(|dir| dir.is_full()).count();
         node.metrics.full_log_directories.set(i64::try_from(full).unwrap_or(i64::MAX));
         self.since_retention += passed;
@@ -98,7 +99,7 @@ impl Housekeeping {
     fn watch_clock(&mut self, node: &Node, passed: Duration) {
         let now_ms = clock::now_ms();
         self.since_time_noted += passed;
-        if doubts::observe(now_ms) || self.since_time_noted >= NOTE_TIME {
+        if doubts::observe(now_ms) || self.since_time_noted >= PERSIST_TIME_INTERVAL {
             self.since_time_noted = Duration::ZERO;
             doubts::persist(&node.dirs);
         }

@@ -30,13 +30,13 @@ use uuid::Uuid;
 
 use super::{
     Moves,
-    away::{end_open_transactions, put_away},
+    case_collisions::reject_case_collisions,
     housekeeping::Housekeeping,
-    leftovers,
     open::{Opener, Opening},
+    orphans,
     placement::Placement,
     removals,
-    spelling::refuse_twins,
+    soft_deleted::{close_soft_deleted, end_open_transactions},
 };
 
 /// Maximum number of threads that apply leadership changes.
@@ -66,15 +66,15 @@ pub struct Manager {
     /// Number of directory failures already handled.
     failures: usize,
     /// Partitions last reported to the control plane as unserved.
-    told: BTreeSet<PartitionKey>,
+    reported_unserved: BTreeSet<PartitionKey>,
     /// Whether orphaned logs were scanned since the last permanent topic deletion.
-    sorted_out: bool,
+    orphans_scanned: bool,
     /// Topics that may have closed logs on disk; `None` before the first scan.
-    lying: Option<HashSet<Uuid>>,
+    closed_topics: Option<HashSet<Uuid>>,
     /// Replicas of restored topics whose leader is not known yet.
     returned: Vec<Arc<Partition>>,
     /// Whether the replica metrics are out of date.
-    uncounted: bool,
+    metrics_stale: bool,
     /// Partial copies from moves that the last shutdown interrupted, with their directories.
     interrupted: Vec<(Arc<LogDir>, PartitionDir)>,
 }
@@ -106,11 +106,11 @@ impl Manager {
             housekeeping,
             failure,
             failures: 0,
-            told: BTreeSet::new(),
-            sorted_out: false,
-            lying: None,
+            reported_unserved: BTreeSet::new(),
+            orphans_scanned: false,
+            closed_topics: None,
             returned: Vec::new(),
-            uncounted: false,
+            metrics_stale: false,
             interrupted,
         }
     }
@@ -121,7 +121,7 @@ impl Manager {
         let mut tick = tokio::time::interval(TICK);
         let mut config = self.node.config();
         self.dirs.opened().iter().for_each(|dir| dir.measure_free_space(config.log_dir_reserved));
-        show_out_of_service(&self.dirs, &self.node);
+        update_offline_dirs_metric(&self.dirs, &self.node);
         self.apply_newest_image(true);
         for dir in self.dirs.in_service() {
             if let Err(error) = dir.mark_recovered() {
@@ -145,10 +145,10 @@ impl Manager {
                     if reconfigured || (ticks.is_multiple_of(RETRY_TICKS) && self.node.view().hosted.failed() > 0) {
                         self.apply_newest_image(true);
                     }
-                    if !coordinators::unreadable(&self.coordinators).is_subset(&self.told) {
+                    if !coordinators::unreadable(&self.coordinators).is_subset(&self.reported_unserved) {
                         self.report_unserved();
                     }
-                    if std::mem::take(&mut self.uncounted) {
+                    if std::mem::take(&mut self.metrics_stale) {
                         self.node.metrics.show_replicas(self.node.id, &self.node.view().hosted);
                     }
                     block_in_place(|| self.housekeeping.run_due(&self.dirs, &self.node, TICK));
@@ -162,27 +162,27 @@ impl Manager {
     /// topics.
     fn apply_newest_image(&mut self, all: bool) {
         let image = self.images.borrow_and_update().clone();
-        self.hide_what_is_gone(&image);
+        self.hide_removed_topics(&image);
         let view = self.node.view();
         let is_gone = |id: &Uuid| image.deleted.contains(id);
         if !view.image.away.ptr_eq(&image.away) && view.image.away.keys().any(is_gone) {
-            self.sorted_out = false;
+            self.orphans_scanned = false;
         }
         let (hosted, moved) = block_in_place(|| self.open_and_close(&view, &image, all));
         self.peers.set_view(View { image, hosted });
         block_in_place(|| moved.iter().for_each(|replica| self.delete(replica)));
         // Wake fetches on removed replicas, so that they see the new image.
         moved.iter().for_each(|replica| replica.announce_change());
-        self.uncounted = true;
+        self.metrics_stale = true;
         let older = self.node.view().image.older;
         self.node.metrics.older_states.set(i64::try_from(older).unwrap_or(i64::MAX));
-        self.sort_out_leftovers();
+        self.scan_orphans();
         self.report_unserved();
     }
 
     /// Hides removed topics before their logs are closed, so that a waiting request gets an unknown-topic
     /// error instead of a not-leader error.
-    fn hide_what_is_gone(&mut self, image: &ClusterImage) {
+    fn hide_removed_topics(&mut self, image: &ClusterImage) {
         let view = self.node.view();
         let (_, gone) = view.image.differences(image);
         if gone.is_empty() {
@@ -205,8 +205,8 @@ impl Manager {
     fn report_unserved(&mut self) {
         let mut unserved = coordinators::unreadable(&self.coordinators);
         unserved.extend(self.node.view().hosted.unserved());
-        if unserved != self.told {
-            self.told.clone_from(&unserved);
+        if unserved != self.reported_unserved {
+            self.reported_unserved.clone_from(&unserved);
             self.node.control.cannot_serve(self.node.id, unserved);
         }
     }
@@ -235,8 +235,8 @@ impl Manager {
         block_in_place(|| gone.iter().for_each(|replica| drop(replica.take_log())));
         self.peers.set_view(View { image: view.image.clone(), hosted });
         gone.iter().for_each(|replica| replica.announce_change());
-        self.uncounted = true;
-        show_out_of_service(&self.dirs, &self.node);
+        self.metrics_stale = true;
+        update_offline_dirs_metric(&self.dirs, &self.node);
         self.report_unserved();
         if self.dirs.in_service().next().is_none() {
             let reasons = self.dirs.out_of_service().map(|(path, why)| format!("{}: {why}", path.display()));
@@ -247,16 +247,16 @@ impl Manager {
 
     /// Scans for orphaned logs if a scan is due and the image came from the control plane, not from the local
     /// copy.
-    fn sort_out_leftovers(&mut self) {
+    fn scan_orphans(&mut self) {
         let view = self.node.view();
-        if self.sorted_out || view.image.from_memory {
+        if self.orphans_scanned || view.image.from_memory {
             return;
         }
-        match block_in_place(|| leftovers::sort_out(&self.dirs, self.me.broker, &view.image, &view.hosted)) {
+        match block_in_place(|| orphans::scan(&self.dirs, self.me.broker, &view.image, &view.hosted)) {
             Ok(found) => {
                 self.node.metrics.unknown_logs.set(i64::try_from(found.unknown).unwrap_or(i64::MAX));
-                self.lying = Some(found.lying);
-                self.sorted_out = true;
+                self.closed_topics = Some(found.closed_topics);
+                self.orphans_scanned = true;
                 self.resume_moves();
             }
             Err(error) => {
@@ -296,9 +296,9 @@ impl Manager {
             false => view.image.differences(image).0,
         };
         self.drop_deleted(image);
-        self.put_away(image);
+        self.close_soft_deleted(image);
         for topic in changed.iter().filter(|_| !image.from_memory) {
-            moved.extend(removals::take_out(&mut hosted, topic, self.me.broker));
+            moved.extend(removals::remove_reassigned(&mut hosted, topic, self.me.broker));
         }
         moved.iter().for_each(|replica| self.peers.assign(replica));
         let config = self.node.config();
@@ -306,17 +306,23 @@ impl Manager {
         for topic in &changed {
             let known = view.image.topic_by_id(topic.id).filter(|_| !all);
             let settled = known.is_some_and(|known| known.config == topic.config);
-            openings.extend(self.bring_in_line(&mut hosted, topic, &config, settled));
+            openings.extend(self.reconcile_topic(&mut hosted, topic, &config, settled));
         }
         self.place(&mut openings, &hosted);
         let hidden = || self.hidden.values().filter_map(|topic| topic.open.values().next());
         let is_in_use = |name: &str| image.topic(name).is_some() || hidden().any(|one| *one.topic == *name);
-        refuse_twins(&self.dirs, &mut openings, is_in_use);
+        reject_case_collisions(&self.dirs, &mut openings, is_in_use);
         let led_before = |key: &PartitionKey| self.node.control.led_before(key);
-        let may_lie = |id: Uuid| self.lying.as_ref().is_none_or(|lying| lying.contains(&id));
+        let may_have_closed_logs =
+            |id: Uuid| self.closed_topics.as_ref().is_none_or(|closed_topics| closed_topics.contains(&id));
         let give_bucket = &|topic: &Topic, replica, is_new| give_bucket(&self.node, topic, replica, is_new);
-        let opener =
-            Opener { me: self.me, led_before: &led_before, dirs: &self.dirs, may_lie: &may_lie, give_bucket };
+        let opener = Opener {
+            me: self.me,
+            led_before: &led_before,
+            dirs: &self.dirs,
+            may_have_closed_logs: &may_have_closed_logs,
+            give_bucket,
+        };
         let returned = opener.open(&mut hosted, openings);
         lead(&hosted, &changed, image.from_memory);
         self.returned.extend(returned);
@@ -341,7 +347,7 @@ impl Manager {
 
     /// Closes hidden topics that are soft-deleted, whose name another topic took, or that were restored under
     /// a new name.
-    fn put_away(&mut self, image: &ClusterImage) {
+    fn close_soft_deleted(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
             let now = image.topic_by_id(*id).map(|topic| &topic.name);
@@ -352,13 +358,13 @@ impl Manager {
         for id in closing {
             for replica in self.hidden.remove(&id).iter().flat_map(|topic| topic.open.values()) {
                 if let Some(dir) = self.dirs.in_service().find(|dir| replica.lies_in(dir)) {
-                    put_away(replica, dir);
+                    close_soft_deleted(replica, dir);
                 }
                 self.peers.assign(replica);
                 self.housekeeping.replica_is_gone();
             }
-            if let Some(lying) = &mut self.lying {
-                lying.insert(id);
+            if let Some(closed_topics) = &mut self.closed_topics {
+                closed_topics.insert(id);
             }
         }
     }
@@ -393,7 +399,7 @@ impl Manager {
 
     /// Applies the topic's configuration unless it is `settled`, and returns the replicas that must be
     /// opened.
-    fn bring_in_line(
+    fn reconcile_topic(
         &mut self,
         hosted: &mut Hosted,
         topic: &Arc<Topic>,
@@ -486,7 +492,7 @@ fn interrupted_moves(dirs: &LogDirs) -> Vec<(Arc<LogDir>, PartitionDir)> {
 }
 
 /// Updates the metric of offline log directories.
-fn show_out_of_service(dirs: &LogDirs, node: &Node) {
+fn update_offline_dirs_metric(dirs: &LogDirs, node: &Node) {
     let count = i64::try_from(dirs.out_of_service().count()).unwrap_or(i64::MAX);
     node.metrics.offline_log_directories.set(count);
 }

@@ -25,10 +25,10 @@ use tracing::{error, info};
 /// Bytes copied per read, unless the throttle is lower.
 const CHUNK: usize = 1 << 20;
 /// Lag in offsets below which the rest is copied with appends blocked.
-const ALMOST: i64 = 1000;
+const MAX_SWAP_LAG: i64 = 1000;
 
 /// Maximum number of remembered directory preferences for partitions that are not hosted yet.
-const MOST_WISHES: usize = 1000;
+const MAX_PREFERRED_DIRS: usize = 1000;
 
 /// Queued and running moves.
 #[derive(Default)]
@@ -42,7 +42,7 @@ struct State {
     by_partition: HashMap<PartitionKey, Arc<Move>>,
     queue: VecDeque<Arc<Move>>,
     /// Preferred directories of partitions that are not hosted yet, oldest first.
-    wishes: VecDeque<(PartitionKey, Arc<LogDir>)>,
+    preferred_dirs: VecDeque<(PartitionKey, Arc<LogDir>)>,
     /// Whether a thread is processing the queue.
     busy: bool,
     stopped: bool,
@@ -130,18 +130,18 @@ impl Moves {
     /// before the replica is assigned to this broker.
     pub fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
         let mut state = self.state.lock();
-        state.wishes.retain(|(wished, _)| *wished != partition);
-        if state.wishes.len() >= MOST_WISHES {
-            state.wishes.pop_front();
+        state.preferred_dirs.retain(|(wished, _)| *wished != partition);
+        if state.preferred_dirs.len() >= MAX_PREFERRED_DIRS {
+            state.preferred_dirs.pop_front();
         }
-        state.wishes.push_back((partition, to));
+        state.preferred_dirs.push_back((partition, to));
     }
 
     /// Removes and returns the preferred directory of a new partition, if a client set one.
     pub fn take_wish(&self, partition: PartitionKey) -> Option<Arc<LogDir>> {
         let mut state = self.state.lock();
-        let at = state.wishes.iter().position(|(wished, _)| *wished == partition)?;
-        state.wishes.remove(at).map(|(_, to)| to)
+        let at = state.preferred_dirs.iter().position(|(wished, _)| *wished == partition)?;
+        state.preferred_dirs.remove(at).map(|(_, to)| to)
     }
 
     /// Returns all unfinished moves, for progress reports.
@@ -163,7 +163,7 @@ impl Moves {
     fn work(&self) {
         while let Some(one) = self.next() {
             let (partition, to) = (one.replica.name(), one.to.path().display().to_string());
-            match one.carry_out() {
+            match one.execute() {
                 Ok(true) => info!(partition, to, "moved to another log directory"),
                 Ok(false) => info!(partition, to, "the move to another log directory was canceled"),
                 Err(error) => {
@@ -212,7 +212,7 @@ impl Move {
     }
 
     /// Performs the move. Returns false if it was canceled.
-    fn carry_out(&self) -> Result<bool, StorageError> {
+    fn execute(&self) -> Result<bool, StorageError> {
         if self.cancelled.load(Ordering::Acquire) || !self.replica.lies_in(&self.from) {
             return Ok(false);
         }
@@ -264,7 +264,7 @@ impl Move {
             self.copied_bytes
                 .store(i64::try_from(copy.log.size_in_bytes()).unwrap_or(i64::MAX), Ordering::Relaxed);
             self.copied_end.store(copy.log.log_end_offset(), Ordering::Relaxed);
-            if !more || self.lag() < ALMOST && self.is_small(copy) {
+            if !more || self.lag() < MAX_SWAP_LAG && self.is_small(copy) {
                 copy.log.flush()?;
                 return Ok(true);
             }
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_copy_goes_on_from_what_it_has_in_common_with_the_log() {
+    fn interrupted_copy_resumes_from_common_prefix() {
         let folder = tempfile::tempdir().unwrap();
         let mut source = new(&folder.path().join("source"));
         append(&mut source, 1, 4);
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_what_was_cleaned_since_begins_anew() {
+    fn copy_restarts_if_source_was_compacted() {
         let folder = tempfile::tempdir().unwrap();
         let config =
             LogConfig { cleanup_compact: true, min_cleanable_dirty_millionths: 0, ..LogConfig::default() };

@@ -10,7 +10,7 @@ use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use super::away::give_places;
+use super::soft_deleted::relocate_by_topic_id;
 
 /// Maximum number of threads that open logs.
 const OPENERS: usize = 8;
@@ -37,7 +37,7 @@ pub struct Opener<'a> {
     /// The log directories.
     pub dirs: &'a LogDirs,
     /// Returns whether a topic may have closed logs on disk, under any name.
-    pub may_lie: &'a (dyn Fn(Uuid) -> bool + Sync),
+    pub may_have_closed_logs: &'a (dyn Fn(Uuid) -> bool + Sync),
     /// Attaches object storage to a replica. The flag says whether its log is new.
     pub give_bucket: &'a (dyn Fn(&Topic, Partition, bool) -> Partition + Sync),
 }
@@ -60,15 +60,15 @@ impl Opener<'_> {
         let opened = if openings.len() < OPENERS {
             openings.iter().map(|opening| self.open_one(opening)).collect()
         } else {
-            self.open_side_by_side(&openings)
+            self.open_in_parallel(&openings)
         };
         let is_elsewhere = |opened: &Opened| matches!(opened, Opened::Elsewhere);
         let (elsewhere, here): (Vec<_>, Vec<_>) =
             openings.into_iter().zip(opened).partition(|(_, opened)| is_elsewhere(opened));
-        let mut returned = show(hosted, here);
+        let mut returned = record_results(hosted, here);
         if !elsewhere.is_empty() {
             let openings = elsewhere.into_iter().map(|(opening, _)| opening).collect();
-            returned.extend(show(hosted, self.find(hosted, openings)));
+            returned.extend(record_results(hosted, self.find(hosted, openings)));
         }
         returned
     }
@@ -77,7 +77,7 @@ impl Opener<'_> {
     fn find(&self, hosted: &Hosted, openings: Vec<Opening>) -> Vec<(Opening, Opened)> {
         let wanted: Vec<(TopicPartition, Uuid)> =
             openings.iter().map(|opening| (opening.partition(), opening.topic.id)).collect();
-        let found = give_places(self.dirs, hosted, &wanted)
+        let found = relocate_by_topic_id(self.dirs, hosted, &wanted)
             .inspect_err(|error| error!(%error, "cannot scan the log directories; will retry"));
         let Ok(found) = found else {
             return openings.into_iter().map(|opening| (opening, Opened::Failed)).collect();
@@ -98,7 +98,7 @@ impl Opener<'_> {
         openings.into_iter().zip(wanted).map(open).collect()
     }
 
-    fn open_side_by_side(&self, openings: &[Opening]) -> Vec<Opened> {
+    fn open_in_parallel(&self, openings: &[Opening]) -> Vec<Opened> {
         let share = openings.len().div_ceil(OPENERS).max(1);
         std::thread::scope(|scope| {
             let threads: Vec<_> = openings
@@ -122,7 +122,12 @@ impl Opener<'_> {
         let Some(dir) = dir else { return Opened::Failed };
         let tp = opening.partition();
         let is_new = config.tier.enabled && !dir.partition_path(&tp).exists();
-        self.open_with(opening, dir, open_log(dir, &tp, topic.id, config, !(self.may_lie)(topic.id)), is_new)
+        self.open_with(
+            opening,
+            dir,
+            open_log(dir, &tp, topic.id, config, !(self.may_have_closed_logs)(topic.id)),
+            is_new,
+        )
     }
 
     fn open_with(
@@ -162,7 +167,7 @@ impl Opening {
 }
 
 /// Records the results in `hosted`, and returns the replicas of restored topics.
-fn show(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partition>> {
+fn record_results(hosted: &mut Hosted, openings: Vec<(Opening, Opened)>) -> Vec<Arc<Partition>> {
     let mut returned = Vec::new();
     let mut topics: HashMap<Uuid, HostedTopic> = HashMap::new();
     for (opening, opened) in openings {

@@ -9,7 +9,7 @@ use milena_storage::{LogDir, LogDirs, TopicPartition};
 use tracing::{error, info};
 
 /// Granularity in bytes for comparing directory sizes. Ties are broken by partition count.
-const UNIT: u64 = 64 << 20;
+const SIZE_GRANULARITY: u64 = 64 << 20;
 
 /// The online log directories and their usage.
 pub struct Placement<'a> {
@@ -56,7 +56,7 @@ impl<'a> Placement<'a> {
             return Ok(only.dir.clone());
         }
         match self.dirs.holding(tp).as_slice() {
-            [] if self.dirs.has_unavailable_dirs() && promises(me, state) => {
+            [] if self.dirs.has_unavailable_dirs() && is_expected_to_have_log(me, state) => {
                 Err("its log directory is unavailable: restore the directory, or delete the topic".to_owned())
             }
             [] => self.choose(wished).ok_or_else(|| "no log directory is online".to_owned()),
@@ -77,7 +77,12 @@ impl<'a> Placement<'a> {
     fn choose(&mut self, wished: Option<&Arc<LogDir>>) -> Option<Arc<LogDir>> {
         let is_wished = |dir: &Arc<LogDir>| wished.is_some_and(|wished| Arc::ptr_eq(wished, dir));
         let fullness = |choice: &&mut Choice| {
-            (!is_wished(&choice.dir), choice.dir.is_full(), choice.bytes / UNIT, choice.partitions)
+            (
+                !is_wished(&choice.dir),
+                choice.dir.is_full(),
+                choice.bytes / SIZE_GRANULARITY,
+                choice.partitions,
+            )
         };
         let choice = self.choices.iter_mut().min_by_key(fullness)?;
         choice.partitions += 1;
@@ -109,7 +114,7 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
 /// Returns whether this broker is expected to have records: it is in the ISR or ELR of a partition that is
 /// not new. A broker's directories share one generation, so the ISR entry alone does not reveal a lost log.
 /// After leaving the ISR and ELR, the broker re-creates the log as a follower.
-fn promises(me: i32, state: &PartitionState) -> bool {
+fn is_expected_to_have_log(me: i32, state: &PartitionState) -> bool {
     state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }
 
@@ -162,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_in_a_directory_that_is_gone_is_not_made_anew() {
+    fn log_in_lost_directory_is_not_recreated() {
         let folder = tempfile::tempdir().unwrap();
         drop(LogDirs::open(&paths(&folder), OWNER).unwrap());
         std::fs::remove_dir_all(folder.path().join("b")).unwrap();

@@ -12,7 +12,7 @@ use tracing::info;
 
 /// Removes from `hosted` the topic's replicas that are no longer assigned to `me`. Returns the open ones,
 /// which have stopped leading and following. A partition whose state is unknown is kept.
-pub fn take_out(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
+pub fn remove_reassigned(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc<Partition>> {
     let Some(known) = hosted.topic(topic.id) else { return Vec::new() };
     let elsewhere = |index: &i32| topic.partition(*index).is_some_and(|state| !state.replicas.contains(&me));
     let has_some = known.open.keys().chain(&known.failed).chain(known.offline.keys()).any(&elsewhere);

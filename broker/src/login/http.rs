@@ -8,9 +8,8 @@ use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_net::Peer;
 
 use super::{
-    Logins,
+    Logins, certificate_principal,
     exchange::{Exchange, Proven, Step},
-    named_by_certificate,
 };
 
 /// The credentials that a client presents.
@@ -69,7 +68,7 @@ impl Logins {
         if let Some(listener) = shown.certified_by
             && let Some(way) = &listener.authentication
         {
-            let principal = named_by_certificate(self, shown.peer, way)?;
+            let principal = certificate_principal(self, shown.peer, way)?;
             return Ok(Admitted { listener, principal, lifetime: None });
         }
         match listeners.iter().find(|listener| listener.authentication.is_none()) {

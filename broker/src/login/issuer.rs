@@ -23,9 +23,9 @@ use tracing::{debug, warn};
 use super::https::Https;
 
 /// Minimum interval between fetches, whatever keys tokens name.
-const BETWEEN_QUESTIONS: Duration = Duration::from_secs(10);
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Age at which keys are refreshed, so that a withdrawn key is not trusted forever.
-const FRESH: Duration = Duration::from_secs(900);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(900);
 /// Maximum time that an authenticating client waits for a fetch.
 const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,7 @@ const API_SERVER_KEYS: &str = "/openid/v1/jwks";
 
 /// Failure to verify a token's signature.
 #[derive(Debug, Error)]
-pub enum Unproven {
+pub enum VerifyError {
     /// The signature is invalid.
     #[error("the token is invalid: {0}")]
     Refused(TokenError),
@@ -45,8 +45,8 @@ pub enum Unproven {
     NoKeys(String),
 }
 
-impl From<Unproven> for Denied {
-    fn from(why: Unproven) -> Denied {
+impl From<VerifyError> for Denied {
+    fn from(why: VerifyError) -> Denied {
         Denied::silently(why.to_string())
     }
 }
@@ -109,30 +109,33 @@ impl Issuer {
     ///
     /// # Errors
     /// The signature is invalid, or the keys are unavailable.
-    pub async fn verify(self: &Arc<Self>, token: &Jwt<'_>) -> Result<(), Unproven> {
+    pub async fn verify(self: &Arc<Self>, token: &Jwt<'_>) -> Result<(), VerifyError> {
         match self.keys.load().verify(token) {
             Err(TokenError::UnknownKey(_)) => {}
             known => {
                 self.keep_fresh();
-                return known.map_err(Unproven::Refused);
+                return known.map_err(VerifyError::Refused);
             }
         }
-        self.ask(BETWEEN_QUESTIONS).await.map_err(Unproven::NoKeys)?;
+        self.ask(MIN_FETCH_INTERVAL).await.map_err(VerifyError::NoKeys)?;
         let keys = self.keys.load();
         if keys.is_empty() {
-            return Err(Unproven::NoKeys("the last attempt failed, and it is too early to retry".to_owned()));
+            return Err(VerifyError::NoKeys(
+                "the last attempt failed, and it is too early to retry".to_owned(),
+            ));
         }
-        keys.verify(token).map_err(Unproven::Refused)
+        keys.verify(token).map_err(VerifyError::Refused)
     }
 
     /// Refreshes stale keys in the background.
     pub fn keep_fresh(self: &Arc<Self>) {
-        let is_fresh = |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < FRESH);
+        let is_fresh =
+            |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < REFRESH_INTERVAL);
         // If the lock is held, a fetch is already in progress.
         if self.asked.try_lock().is_ok_and(|asked| !is_fresh(&asked)) {
             let issuer = self.clone();
             tokio::spawn(async move {
-                if let Err(error) = issuer.ask(FRESH).await {
+                if let Err(error) = issuer.ask(REFRESH_INTERVAL).await {
                     warn!(%error, "JWKS refresh failed; using cached keys");
                 }
             });

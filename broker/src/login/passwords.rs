@@ -13,7 +13,7 @@ use ring::hmac;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 /// Maximum number of cached successes. The cache is cleared when it is full.
-const REMEMBERED: usize = 10_000;
+const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Checks passwords.
 pub struct Passwords {
@@ -52,7 +52,7 @@ impl Passwords {
         let is_right = spawn_blocking(check).await.unwrap_or(false);
         if let Some(mark) = mark.filter(|_| is_right) {
             let mut right = self.right.lock();
-            if right.len() >= REMEMBERED {
+            if right.len() >= MAX_CACHED_PASSWORDS {
                 right.clear();
             }
             right.insert(mark);

@@ -18,19 +18,19 @@ use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::timeout};
 use tracing::{info, warn};
 
-use super::issuer::{Issuer, Unproven};
+use super::issuer::{Issuer, VerifyError};
 
 /// Maximum number of concurrent TokenReviews, to protect the API server.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_REVIEWS: usize = 16;
 /// Maximum time that an authenticating client waits for a review.
 const TOKEN_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time during which reviews are skipped after a failed request.
 const TOKEN_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Cache lifetime of a successful review, as in the kubelet.
-const REVIEWED: Duration = Duration::from_secs(300);
+const REVIEW_TTL: Duration = Duration::from_secs(300);
 /// Cache lifetime of a rejection, or of a signature-only result.
-const PROVISIONAL: Duration = Duration::from_secs(10);
+const PROVISIONAL_TTL: Duration = Duration::from_secs(10);
 
 /// Prefix of ServiceAccount usernames.
 const PREFIX: &str = "system:serviceaccount:";
@@ -41,7 +41,7 @@ pub struct ApiServer {
     keys: Arc<Issuer>,
     at_a_time: Semaphore,
     /// Time until which reviews are skipped after a failed request.
-    away: Mutex<Option<Instant>>,
+    skip_until: Mutex<Option<Instant>>,
 }
 
 /// Result of validating a token.
@@ -56,7 +56,12 @@ impl ApiServer {
     /// Creates a validator that caches the API server's keys in `file`.
     pub fn new(client: ApiClient, file: PathBuf) -> ApiServer {
         let keys = Arc::new(Issuer::api_server(client.clone(), file));
-        ApiServer { client, keys, at_a_time: Semaphore::new(AT_A_TIME), away: Mutex::default() }
+        ApiServer {
+            client,
+            keys,
+            at_a_time: Semaphore::new(MAX_CONCURRENT_REVIEWS),
+            skip_until: Mutex::default(),
+        }
     }
 
     /// Validates a token.
@@ -72,16 +77,17 @@ impl ApiServer {
         audience: &str,
     ) -> Result<Checked, Denied> {
         let signed = match self.keys.verify(jwt).await {
-            Err(refused @ Unproven::Refused(_)) => return Err(refused.into()),
+            Err(refused @ VerifyError::Refused(_)) => return Err(refused.into()),
             // A broker may lack permission to read the keys, and still be allowed to create TokenReviews.
             signed => signed,
         };
-        Ok(match self.review(token, audience).await.map(|status| judge(status, audience)) {
-            Some(outcome) if outcome.is_ok() => Checked { outcome, holds: REVIEWED },
-            Some(outcome) => Checked { outcome, holds: PROVISIONAL },
+        Ok(match self.review(token, audience).await.map(|status| principal_from_review(status, audience)) {
+            Some(outcome) if outcome.is_ok() => Checked { outcome, holds: REVIEW_TTL },
+            Some(outcome) => Checked { outcome, holds: PROVISIONAL_TTL },
             None => {
-                let outcome = signed.map_err(Denied::from).and_then(|()| by_name(&identity.user));
-                Checked { outcome, holds: PROVISIONAL }
+                let outcome =
+                    signed.map_err(Denied::from).and_then(|()| service_account_principal(&identity.user));
+                Checked { outcome, holds: PROVISIONAL_TTL }
             }
         })
     }
@@ -90,7 +96,7 @@ impl ApiServer {
     async fn review(&self, token: &str, audience: &str) -> Option<TokenReviewStatus> {
         // Queue outside the timeout, so that a burst of clients is not mistaken for an outage.
         let _turn = self.at_a_time.acquire().await;
-        if self.away.lock().is_some_and(|until| Instant::now() < until) {
+        if self.skip_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;
         }
         let spec =
@@ -103,21 +109,21 @@ impl ApiServer {
             Ok(review) => (Some(review.status.unwrap_or_default()), None),
             Err(error) => (None, Some(error)),
         };
-        let mut away = self.away.lock();
-        match (&error, away.is_some()) {
+        let mut skip_until = self.skip_until.lock();
+        match (&error, skip_until.is_some()) {
             (Some(error), false) => {
                 warn!(%error, "TokenReview failed; validating ServiceAccount tokens by signature only")
             }
             (None, true) => info!("TokenReview is available again"),
             _ => {}
         }
-        *away = error.map(|_| Instant::now() + TOKEN_REVIEW_RETRY_DELAY);
+        *skip_until = error.map(|_| Instant::now() + TOKEN_REVIEW_RETRY_DELAY);
         answer
     }
 }
 
 /// Returns the principal of a TokenReview result.
-fn judge(status: TokenReviewStatus, audience: &str) -> Result<Principal, Denied> {
+fn principal_from_review(status: TokenReviewStatus, audience: &str) -> Result<Principal, Denied> {
     let is_meant = status.audiences.unwrap_or_default().iter().any(|meant| meant == audience);
     let UserInfo { username, groups, .. } = status.user.unwrap_or_default();
     match username {
@@ -133,7 +139,7 @@ fn judge(status: TokenReviewStatus, audience: &str) -> Result<Principal, Denied>
 }
 
 /// Returns the principal of a ServiceAccount, with its standard Kubernetes groups.
-fn by_name(user: &str) -> Result<Principal, Denied> {
+fn service_account_principal(user: &str) -> Result<Principal, Denied> {
     let place = user.strip_prefix(PREFIX).and_then(|account| account.split_once(':'));
     let (namespace, _) = place
         .ok_or_else(|| Denied::silently(format!("the token's user {user:?} is not a ServiceAccount")))?;
@@ -163,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn what_the_api_server_says_counts() {
+    fn token_review_decides_principal() {
         let orders = "system:serviceaccount:shop:orders";
-        let principal = judge(status(orders, "milena"), "milena").unwrap();
+        let principal = principal_from_review(status(orders, "milena"), "milena").unwrap();
         assert_eq!(
             (principal.name(), principal.groups()),
             (orders, &["system:serviceaccounts".to_owned()][..])
@@ -179,17 +185,20 @@ mod tests {
             status("admin", "milena"),
             TokenReviewStatus::default(),
         ] {
-            assert!(judge(wrong.clone(), "milena").is_err(), "{wrong:?}");
+            assert!(principal_from_review(wrong.clone(), "milena").is_err(), "{wrong:?}");
         }
     }
 
     #[test]
     fn groups_are_those_of_kubernetes() {
-        let principal = by_name("system:serviceaccount:shop:orders").unwrap();
+        let principal = service_account_principal("system:serviceaccount:shop:orders").unwrap();
         assert_eq!(
             principal.groups(),
             ["system:serviceaccounts", "system:serviceaccounts:shop", "system:authenticated"]
         );
-        assert!(by_name("system:node:a").is_err() && by_name("system:serviceaccount:shop").is_err());
+        assert!(
+            service_account_principal("system:node:a").is_err()
+                && service_account_principal("system:serviceaccount:shop").is_err()
+        );
     }
 }

@@ -29,29 +29,29 @@ const AUDIENCE: &str = "milena";
 const KEYS: &str = "service-account-keys";
 
 /// Maximum number of cached results.
-const REMEMBERED: usize = 20_000;
+const MAX_CACHED_TOKENS: usize = 20_000;
 /// Maximum number of cached issuers.
-const ISSUERS: usize = 64;
+const MAX_CACHED_ISSUERS: usize = 64;
 
 /// Tokens and their issuers.
 #[derive(Default)]
 pub struct Tokens {
     /// Validator for ServiceAccount tokens; unset in standalone mode.
     api_server: OnceLock<ApiServer>,
-    known: Mutex<HashMap<Mark, Known>>,
-    issuers: Mutex<HashMap<Described, Arc<Issuer>>>,
+    known: Mutex<HashMap<TokenHash, CachedResult>>,
+    issuers: Mutex<HashMap<IssuerKey, Arc<Issuer>>>,
 }
 
-type Mark = [u8; digest::SHA256_OUTPUT_LEN];
+type TokenHash = [u8; digest::SHA256_OUTPUT_LEN];
 
 /// A cached validation result and its expiry.
-struct Known {
+struct CachedResult {
     outcome: Result<Principal, Denied>,
     until: Instant,
 }
 
 /// Cache key of an issuer: its URL, its JWKS URL and its CAs.
-type Described = [Option<String>; 3];
+type IssuerKey = [Option<String>; 3];
 
 impl Tokens {
     /// Enables ServiceAccount tokens, validated by this API server. Its keys are cached in `folder`.
@@ -67,10 +67,10 @@ impl Tokens {
     pub async fn check(&self, listener: &ServedListener, token: &str) -> Result<Proven, Denied> {
         let way = listener.authentication.as_ref();
         let way = way.ok_or_else(|| Denied::silently("the listener does not accept tokens"))?;
-        let token = Shown { text: token, jwt: Jwt::parse(token).map_err(not_taken)? };
+        let token = ParsedToken { text: token, jwt: Jwt::parse(token).map_err(invalid_token)? };
         match way.kind {
             AuthenticationType::ServiceAccount => self.check_service_account(way, &token).await,
-            AuthenticationType::OAuth => self.check_other(listener, way, &token).await,
+            AuthenticationType::OAuth => self.check_oauth(listener, way, &token).await,
             _ => Err(Denied::silently("the listener does not accept tokens")),
         }
     }
@@ -78,12 +78,12 @@ impl Tokens {
     async fn check_service_account(
         &self,
         way: &ListenerAuthentication,
-        token: &Shown<'_>,
+        token: &ParsedToken<'_>,
     ) -> Result<Proven, Denied> {
         let audience = way.audience.as_deref().unwrap_or(AUDIENCE);
         // Check locally first, so that expired or misaddressed tokens cause no API server load.
         let expected = Expected { issuer: None, audience, takes_unaddressed: false, user_claim: "sub" };
-        let identity = token.jwt.identity(expected, now()).map_err(not_taken)?;
+        let identity = token.jwt.identity(expected, now()).map_err(invalid_token)?;
         let mark = mark(audience, token.text);
         let outcome = match self.remembered(&mark) {
             Some(outcome) => outcome,
@@ -96,18 +96,18 @@ impl Tokens {
                 })?;
                 let Checked { outcome, holds } =
                     api_server.check(token.text, &token.jwt, &identity, audience).await?;
-                self.remember(mark, Known { outcome: outcome.clone(), until: Instant::now() + holds });
+                self.remember(mark, CachedResult { outcome: outcome.clone(), until: Instant::now() + holds });
                 outcome
             }
         };
         outcome.map(|principal| Proven { principal, lifetime: Some(left(&identity)) })
     }
 
-    async fn check_other(
+    async fn check_oauth(
         &self,
         listener: &ServedListener,
         way: &ListenerAuthentication,
-        token: &Shown<'_>,
+        token: &ParsedToken<'_>,
     ) -> Result<Proven, Denied> {
         let expected = Expected {
             issuer: way.valid_issuer_uri.as_deref(),
@@ -116,7 +116,7 @@ impl Tokens {
             takes_unaddressed: way.audience.is_none(),
             user_claim: way.user_name_claim.as_deref().unwrap_or("sub"),
         };
-        let identity = token.jwt.identity(expected, now()).map_err(not_taken)?;
+        let identity = token.jwt.identity(expected, now()).map_err(invalid_token)?;
         self.issuer(listener, way)?.verify(&token.jwt).await?;
         let lifetime = Some(left(&identity));
         Ok(Proven { principal: Principal::user(identity.user), lifetime })
@@ -124,7 +124,7 @@ impl Tokens {
 
     /// Returns the listener's issuer, with its cached keys.
     fn issuer(&self, listener: &ServedListener, way: &ListenerAuthentication) -> Result<Arc<Issuer>, Denied> {
-        let described: Described = [
+        let described: IssuerKey = [
             way.valid_issuer_uri.clone(),
             way.jwks_endpoint_uri.clone(),
             listener.issuer_authorities.clone(),
@@ -135,7 +135,7 @@ impl Tokens {
         }
         let [uri, keys, authorities] = described.each_ref().map(Option::as_deref);
         let issuer = Issuer::other(uri, keys, authorities).map_err(Denied::silently)?;
-        if issuers.len() >= ISSUERS {
+        if issuers.len() >= MAX_CACHED_ISSUERS {
             issuers.clear();
         }
         let issuer = Arc::new(issuer);
@@ -143,18 +143,18 @@ impl Tokens {
         Ok(issuer)
     }
 
-    fn remembered(&self, mark: &Mark) -> Option<Result<Principal, Denied>> {
+    fn remembered(&self, mark: &TokenHash) -> Option<Result<Principal, Denied>> {
         let known = self.known.lock();
         known.get(mark).filter(|known| Instant::now() < known.until).map(|known| known.outcome.clone())
     }
 
-    fn remember(&self, mark: Mark, outcome: Known) {
+    fn remember(&self, mark: TokenHash, outcome: CachedResult) {
         let mut known = self.known.lock();
-        if known.len() >= REMEMBERED {
+        if known.len() >= MAX_CACHED_TOKENS {
             let now = Instant::now();
             known.retain(|_, known| now < known.until);
             // Nothing has expired. Clear the cache to bound its size; valid tokens are reviewed again.
-            if known.len() >= REMEMBERED {
+            if known.len() >= MAX_CACHED_TOKENS {
                 known.clear();
             }
         }
@@ -163,12 +163,12 @@ impl Tokens {
 }
 
 /// A token in raw and parsed form.
-struct Shown<'a> {
+struct ParsedToken<'a> {
     text: &'a str,
     jwt: Jwt<'a>,
 }
 
-fn not_taken(error: TokenError) -> Denied {
+fn invalid_token(error: TokenError) -> Denied {
     Denied::silently(format!("the token is invalid: {error}"))
 }
 
@@ -184,12 +184,12 @@ fn left(identity: &Identity) -> Duration {
 }
 
 /// Returns the cache key for a token, so that the token itself is not stored.
-fn mark(audience: &str, token: &str) -> Mark {
+fn mark(audience: &str, token: &str) -> TokenHash {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(&audience.len().to_be_bytes());
     hash.update(audience.as_bytes());
     hash.update(token.as_bytes());
-    let mut mark = Mark::default();
+    let mut mark = TokenHash::default();
     mark.iter_mut().zip(hash.finish().as_ref()).for_each(|(to, from)| *to = *from);
     mark
 }

@@ -21,13 +21,13 @@ use crate::cli::Command;
 /// The socket's name in the data directory.
 const SOCKET: &str = "milena.sock";
 /// Maximum command length in bytes.
-const MAX_ORDER: u64 = 64;
+const MAX_COMMAND_BYTES: u64 = 64;
 /// Time limit for receiving a command.
-const CONTROL_ORDER_TIMEOUT: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command for a running process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum ControlCommand {
     /// Stop one broker cleanly.
     Stop(i32),
     /// Start it again.
@@ -36,13 +36,13 @@ pub enum Order {
     List,
 }
 
-impl Order {
-    fn parse(text: &str) -> Option<Order> {
+impl ControlCommand {
+    fn parse(text: &str) -> Option<ControlCommand> {
         let mut words = text.split_whitespace();
         let order = match (words.next()?, words.next()) {
-            ("stop", Some(id)) => Order::Stop(id.parse().ok()?),
-            ("start", Some(id)) => Order::Start(id.parse().ok()?),
-            ("brokers", None) => Order::List,
+            ("stop", Some(id)) => ControlCommand::Stop(id.parse().ok()?),
+            ("start", Some(id)) => ControlCommand::Start(id.parse().ok()?),
+            ("brokers", None) => ControlCommand::List,
             _ => return None,
         };
         words.next().is_none().then_some(order)
@@ -51,7 +51,7 @@ impl Order {
 
 /// A command and the channel for its result.
 pub struct Request {
-    pub order: Order,
+    pub order: ControlCommand,
     pub answer: oneshot::Sender<Result<String, String>>,
 }
 
@@ -63,7 +63,7 @@ pub fn orders(data_dir: &Path) -> mpsc::Receiver<Request> {
     let _ = std::fs::remove_file(&path);
     match UnixListener::bind(&path) {
         Ok(listener) => {
-            tokio::spawn(take_orders(listener, sender, Remove(path)));
+            tokio::spawn(accept_commands(listener, sender, Remove(path)));
         }
         Err(error) => {
             warn!(path = %path.display(), %error, "cannot bind the control socket; the stop and start commands are unavailable")
@@ -81,7 +81,7 @@ impl Drop for Remove {
     }
 }
 
-async fn take_orders(listener: UnixListener, orders: mpsc::Sender<Request>, _remove: Remove) {
+async fn accept_commands(listener: UnixListener, orders: mpsc::Sender<Request>, _remove: Remove) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
@@ -100,8 +100,8 @@ async fn take_orders(listener: UnixListener, orders: mpsc::Sender<Request>, _rem
 async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::Result<()> {
     let (read, mut write) = stream.into_split();
     let mut line = String::new();
-    timeout(CONTROL_ORDER_TIMEOUT, BufReader::new(read.take(MAX_ORDER)).read_line(&mut line)).await??;
-    let said = match Order::parse(&line) {
+    timeout(COMMAND_TIMEOUT, BufReader::new(read.take(MAX_COMMAND_BYTES)).read_line(&mut line)).await??;
+    let said = match ControlCommand::parse(&line) {
         None => Err("unknown command; expected one of: stop BROKER, start BROKER, brokers".to_owned()),
         Some(order) => {
             let (answer, answered) = oneshot::channel();
@@ -120,7 +120,7 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
 ///
 /// # Errors
 /// No process runs there, or the command failed.
-pub fn send_order(data_dir: &Path, command: &Command) -> Result<(), String> {
+pub fn send_command(data_dir: &Path, command: &Command) -> Result<(), String> {
     let path = data_dir.join(SOCKET);
     let order = match command {
         Command::Stop { broker } => format!("stop {broker}\n"),
@@ -148,12 +148,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_are_read() {
-        assert_eq!(Order::parse("stop 1\n"), Some(Order::Stop(1)));
-        assert_eq!(Order::parse("start 12"), Some(Order::Start(12)));
-        assert_eq!(Order::parse("brokers\n"), Some(Order::List));
+    fn parses_commands() {
+        assert_eq!(ControlCommand::parse("stop 1\n"), Some(ControlCommand::Stop(1)));
+        assert_eq!(ControlCommand::parse("start 12"), Some(ControlCommand::Start(12)));
+        assert_eq!(ControlCommand::parse("brokers\n"), Some(ControlCommand::List));
         for strange in ["", "stop", "stop x", "stop 1 2", "brokers 1", "halt"] {
-            assert_eq!(Order::parse(strange), None, "{strange}");
+            assert_eq!(ControlCommand::parse(strange), None, "{strange}");
         }
     }
 }

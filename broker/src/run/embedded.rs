@@ -1,8 +1,8 @@
 //! Standalone mode: one process with one or more brokers and an embedded control plane.
 
+mod banner;
 mod certificates;
 mod fleet;
-mod greeting;
 mod identity;
 mod kafka_listeners;
 mod listeners;
@@ -34,12 +34,12 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
-    Running, StopSignals, USUAL_PAGE, announce_schemas, control, former_rates::FormerRates, listen_http,
-    listen_zookeeper, serve_http, settings::Started,
+    DEFAULT_CONSOLE_ADDRESS, Running, StopSignals, announce_schemas, control,
+    legacy_throttles::LegacyThrottles, listen_http, listen_zookeeper, serve_http, settings::StartupConfig,
 };
 use crate::{api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, zookeeper};
+use banner::{console_line, greeting};
 use fleet::Fleet;
-use greeting::{greeting, tell_page};
 use identity::NewIds;
 use kafka_listeners::KafkaListeners;
 use listeners::Listeners;
@@ -58,7 +58,7 @@ pub struct Serving {
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
-    let on_serving = |serving: Serving| tell(&serving.greeting);
+    let on_serving = |serving: Serving| print_line(&serving.greeting);
     serve(cli, on_serving, signals.wait()).await
 }
 
@@ -102,7 +102,7 @@ pub async fn serve(
     let schema_objects = schema_objects::among(&manifests);
     let has_cluster = manifests.iter().any(|manifest| matches!(manifest, Manifest::Cluster(_)));
     let adopted = prepare_objects(&embedded, &first, manifests)?;
-    authorizer.put_in_force(&embedded, has_cluster)?;
+    authorizer.apply(&embedded, has_cluster)?;
     users::set_passwords(&embedded, &main_path.join(OBJECTS), &cli).await?;
     let brokers = number_of_brokers(&cli, &embedded, new_ids.named_brokers())?;
     let ids = new_ids.of_brokers(first_id, brokers)?;
@@ -157,7 +157,7 @@ pub async fn serve(
     let page = http.as_ref().map(Listener::address);
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = schemas::listen(&mut cli, &embedded, first_id).await?;
-    listening += &schemas::tell(&cli, &embedded, first_id);
+    listening += &schemas::banner_line(&cli, &embedded, first_id);
     let running = start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     serve_http(http, fleet.probed());
@@ -169,7 +169,7 @@ pub async fn serve(
         let brokers = fleet.probed();
         tokio::spawn(serve_schemas(listener, Box::new(move || brokers.first())));
     }
-    let greeting = greeting(&cli, &embedded, &ids, &(listening + &tell_page(page)));
+    let greeting = greeting(&cli, &embedded, &ids, &(listening + &console_line(page)));
     on_serving(Serving { address: cli.listen, schemas: cli.schemas_listen, greeting });
     if let Some(listener) = for_zookeeper {
         let serving = fleet.serving();
@@ -188,7 +188,7 @@ pub async fn serve(
             },
             Some(request) = orders.recv() => {
                 // The requesting process may have exited.
-                let _ = request.answer.send(fleet.carry_out(request.order).await);
+                let _ = request.answer.send(fleet.execute(request.order).await);
             }
             () = embedded.until_due() => fleet.decide(),
         }
@@ -203,7 +203,7 @@ pub async fn serve(
 async fn listen_page(cli: &Cli) -> Result<Option<Listener>, String> {
     match listen_http(cli).await? {
         Some(listener) => Ok(Some(listener)),
-        None => Ok(Listener::bind(USUAL_PAGE, "--http-listen").await.ok()),
+        None => Ok(Listener::bind(DEFAULT_CONSOLE_ADDRESS, "--http-listen").await.ok()),
     }
 }
 
@@ -226,13 +226,13 @@ fn prepare_objects(embedded: &Embedded, dirs: &LogDirs, manifests: Vec<Manifest>
 
 fn apply(embedded: &Embedded, manifests: &[Manifest]) -> Result<(), String> {
     for change in embedded.apply(manifests)? {
-        tell(&change);
+        print_line(&change);
     }
     Ok(())
 }
 
 /// Prints a line to stdout. Errors are ignored, because the reader may have exited.
-fn tell(change: &str) {
+fn print_line(change: &str) {
     let _ = writeln!(io::stdout(), "{change}");
 }
 
@@ -305,20 +305,20 @@ fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
 }
 
 /// Defaults for standalone mode, where a group need not wait for members that start late.
-const LAPTOP: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
+const STANDALONE_DEFAULTS: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
 
 /// Returns the KafkaCluster's configuration, overridden by the command line.
 fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, String> {
-    let mut laptop: Config =
-        LAPTOP.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+    let mut defaults: Config =
+        STANDALONE_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
     // A console that other machines can reach is read-only by default.
     if cli.http_listen.is_none_or(|address| address.ip().is_loopback()) {
-        laptop.insert("milena.page.changes".to_owned(), "true".into());
+        defaults.insert("milena.page.changes".to_owned(), "true".into());
     }
-    let laptop = Values::new(laptop).map_err(|error| error.to_string())?;
+    let defaults = Values::new(defaults).map_err(|error| error.to_string())?;
     let cluster =
         Values::new(embedded.cluster().spec.config).map_err(|error| format!("KafkaCluster: {error}"))?;
-    Ok(laptop.with(&cluster).with(given))
+    Ok(defaults.with(&cluster).with(given))
 }
 
 fn address(cli: &Cli, id: i32) -> Result<std::net::SocketAddr, String> {
@@ -336,7 +336,7 @@ async fn start_all(
     adopted: Adopted,
 ) -> Result<Vec<Running>, String> {
     let alone = all_dirs.len() == 1;
-    let mut starting: Vec<(Arc<Broker>, Started, Vec<_>, Option<_>)> = Vec::new();
+    let mut starting: Vec<(Arc<Broker>, StartupConfig, Vec<_>, Option<_>)> = Vec::new();
     for (number, (dirs, ports)) in (0..).zip(all_dirs.into_iter().zip(listeners)) {
         let Some((dir, lowest)) = dirs.opened().first().zip(ports.first()) else { continue };
         let id = dir.node_id();
@@ -419,11 +419,11 @@ fn broker(
     embedded: &Arc<Embedded>,
     dirs: Arc<LogDirs>,
     identity: Identity,
-) -> (Arc<Broker>, Started) {
+) -> (Arc<Broker>, StartupConfig) {
     let own = Settings::of(&embedded.cluster().spec).own.remove(&id).unwrap_or_default();
     let values = values.with(&Values::lenient(&own).0);
-    let former = dirs.opened().first().map(|dir| FormerRates::load(dir.path())).unwrap_or_default();
-    let started = Started::new(Values::default(), values, former);
+    let former = dirs.opened().first().map(|dir| LegacyThrottles::load(dir.path())).unwrap_or_default();
+    let started = StartupConfig::new(Values::default(), values, former);
     let config = Arc::new(BrokerConfig::layered(started.layers(id, &embedded.image().borrow())));
     let broker =
         Broker::new(id, Advertised::AsRegistered, config, embedded.clone(), dirs, identity, api::names());

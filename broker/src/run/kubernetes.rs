@@ -1,8 +1,8 @@
 //! One broker in a pod, started by the operator.
 
+mod leadership;
 mod properties;
 mod readiness;
-mod willing;
 
 use std::{
     fs,
@@ -28,8 +28,8 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Running, StopSignals, announce_schemas, former_rates::FormerRates, listen_http, listen_schemas,
-    listen_zookeeper, serve_http, settings::Started,
+    Running, StopSignals, announce_schemas, legacy_throttles::LegacyThrottles, listen_http, listen_schemas,
+    listen_zookeeper, serve_http, settings::StartupConfig,
 };
 use crate::{
     api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, process::BrokerProcess,
@@ -43,12 +43,12 @@ const USER_AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum size of the configuration file in bytes, which is the limit of a ConfigMap.
-const MAX_SETTINGS: u64 = 1024 * 1024;
+const MAX_CONFIG_FILE_BYTES: u64 = 1024 * 1024;
 
 /// Minimum time that a terminating pod keeps serving. It lets the operator remove the pod from its Services
 /// and every node learn of that, so that a reconnecting client is refused instead of hanging. A force-deleted
 /// pod has only 2 seconds in total.
-const LEAVING: Duration = Duration::from_millis(1500);
+const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(mut cli: Cli) -> Result<(), String> {
@@ -77,8 +77,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = listen_schemas(&cli).await?;
     let internal = Listener::bind(internal_address(&cli), "MILENA_INTERNAL_LISTEN").await?;
-    let started =
-        Started::new(file, given, FormerRates::load(dir.path())).in_cluster(&kubernetes.image().borrow());
+    let started = StartupConfig::new(file, given, LegacyThrottles::load(dir.path()))
+        .in_cluster(&kubernetes.image().borrow());
     let config = Arc::new(BrokerConfig::layered(started.layers(id, &kubernetes.image().borrow())));
     let (control, identity) = (kubernetes.clone(), Identity::new(kubernetes.key())?);
     let advertised =
@@ -96,7 +96,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let mut tasks = JoinSet::new();
     tasks.spawn(granted.keep_fresh());
     tasks.spawn(follow_registration(broker.clone(), kubernetes.clone(), dirs.clone()));
-    let willing = tokio::spawn(willing::tell_operator(
+    let willing = tokio::spawn(leadership::publish_availability(
         dirs.clone(),
         broker.peers.replication.relief(),
         kubernetes.clone(),
@@ -136,7 +136,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     // From here on, only this function decides whether the broker accepts leadership.
     willing.abort();
     let _ = willing.await;
-    let left = outcome.is_ok().then(|| sleep(LEAVING));
+    let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
     running.hand_over(|| kubernetes.drain()).await;
     if let Some(left) = left {
         left.await;
@@ -216,9 +216,9 @@ fn read_file(path: &Path) -> Result<Values, String> {
     let failed =
         |error: std::io::Error| format!("cannot read the configuration file {}: {error}", path.display());
     let size = fs::metadata(path).map_err(failed)?.len();
-    if size > MAX_SETTINGS {
+    if size > MAX_CONFIG_FILE_BYTES {
         return Err(format!(
-            "{} has {size} bytes; the limit for a configuration file is {MAX_SETTINGS}",
+            "{} has {size} bytes; the limit for a configuration file is {MAX_CONFIG_FILE_BYTES}",
             path.display()
         ));
     }

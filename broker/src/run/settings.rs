@@ -13,31 +13,31 @@ use milena_node::node::Node;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::former_rates::FormerRates;
+use super::legacy_throttles::LegacyThrottles;
 
 /// A broker's startup configuration, which the cluster's dynamic configuration overrides.
-pub struct Started {
+pub struct StartupConfig {
     /// The KafkaCluster's configuration as the operator wrote it. Empty in standalone mode.
     file: Values,
     given: Values,
-    former: FormerRates,
+    former: LegacyThrottles,
     /// Changed keys that need a restart and were already logged.
     waiting: BTreeSet<String>,
 }
 
-impl Started {
+impl StartupConfig {
     /// Combines the operator's file and the command line.
-    pub fn new(file: Values, given: Values, former: FormerRates) -> Started {
-        Started { file, given, former, waiting: BTreeSet::new() }
+    pub fn new(file: Values, given: Values, former: LegacyThrottles) -> StartupConfig {
+        StartupConfig { file, given, former, waiting: BTreeSet::new() }
     }
 
     /// Replaces the file's values with the KafkaCluster's if the API server is reachable, so that permission
     /// to write ConfigMaps is not enough to configure brokers.
     #[must_use]
-    pub fn in_cluster(self, image: &ClusterImage) -> Started {
+    pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
         match image.from_memory || image.cluster_id.is_empty() {
             true => self,
-            false => Started { file: checked(&image.settings.all), ..self },
+            false => StartupConfig { file: checked(&image.settings.all), ..self },
         }
     }
 
@@ -156,9 +156,9 @@ mod tests {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect()
     }
 
-    fn started(file: &[(&str, &str)], given: &[(&str, &str)]) -> Started {
+    fn started(file: &[(&str, &str)], given: &[(&str, &str)]) -> StartupConfig {
         let values = |pairs| Values::new(config(pairs)).unwrap();
-        Started::new(values(file), values(given), FormerRates::default())
+        StartupConfig::new(values(file), values(given), LegacyThrottles::default())
     }
 
     fn image(all: &[(&str, &str)], own: &[(&str, &str)]) -> ClusterImage {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_broker_takes_some_settings_and_not_others() {
+    fn only_dynamic_configs_apply_without_restart() {
         let mut started = started(&[(DYNAMIC, "1"), (RESTART, "50")], &[]);
         let changed = image(&[(DYNAMIC, "2"), (RESTART, "60")], &[]);
         let values = started.layers(1, &changed).in_force();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_counts_while_the_api_server_is_away() {
+    fn config_file_applies_while_api_server_is_down() {
         let start = |image: &ClusterImage| {
             let started = started(&[(RESTART, "60")], &[]).in_cluster(image);
             started.layers(1, image).in_force().text(RESTART).to_owned()
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn one_brokers_go_before_all_brokers_and_those_before_the_command_line() {
+    fn per_broker_config_overrides_cluster_config_and_command_line() {
         let started = started(&[(RESTART, "50")], &[(DYNAMIC, "7"), (RESTART, "70")]);
         let text = |broker, image: &ClusterImage, name: &str| {
             started.layers(broker, image).in_force().text(name).to_owned()
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_setting_takes_no_other_with_it() {
+    fn invalid_config_entry_does_not_affect_others() {
         let layers =
             started(&[], &[]).layers(1, &image(&[(DYNAMIC, "2"), ("log.segment.bytes", "none")], &[]));
         assert_eq!(layers.in_force().text(DYNAMIC), "2");

@@ -47,13 +47,13 @@ impl Schemas {
         {
             return Ok(known);
         }
-        let before = self.looks.load(Ordering::SeqCst);
+        let before = self.reads_started.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
         // A read that started after this call is fresh enough to share.
         if let Some((_, found)) = reader.last.as_ref().filter(|(number, _)| *number > before) {
             return found.clone();
         }
-        let number = self.looks.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
         let found = Box::pin(self.read_to_end(&mut reader)).await.map(|()| Arc::new(reader.read.clone()));
         if let Ok(snapshot) = &found {
             self.metrics.versions.set(i64::try_from(snapshot.registry.version_count()).unwrap_or(i64::MAX));

@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Room, UNSENT, fulfil::fulfil};
+use super::{MAX_UNSENT_FRAMES, Shared, changes::apply_change};
 
 /// Write timeout, equal to the longest session timeout.
 const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -29,11 +29,11 @@ const HEAD: usize = 4;
 /// A cluster change in progress.
 type Pending = BoxFuture<'static, (PendingRequest, Result<(), Code>)>;
 
-impl Room {
+impl Shared {
     /// Serves a connection until one side closes it.
-    pub(super) async fn converse(&self, connection: Connection) -> io::Result<()> {
+    pub(super) async fn serve_connection(&self, connection: Connection) -> io::Result<()> {
         let id = self.next_connection();
-        let (sender, outgoing) = mpsc::channel(UNSENT);
+        let (sender, outgoing) = mpsc::channel(MAX_UNSENT_FRAMES);
         self.outgoing.lock().insert(id, sender);
         let ended = self.exchange(id, connection, outgoing).await;
         self.outgoing.lock().remove(&id);
@@ -69,7 +69,7 @@ impl Room {
             {
                 let asked = self.with(|server, now| server.receive(id, &frame, now));
                 if let Some(asked) = asked.map_err(invalid)? {
-                    pending = Some(self.pursue(asked, from));
+                    pending = Some(self.start_change(asked, from));
                 }
                 continue;
             }
@@ -135,11 +135,11 @@ impl Room {
     }
 
     /// Starts the requested cluster change.
-    fn pursue(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
+    fn start_change(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
         let broker = (self.serving)();
         Box::pin(async move {
             let outcome = match broker {
-                Some(broker) => fulfil(&broker, &asked.wish, from).await,
+                Some(broker) => apply_change(&broker, &asked.wish, from).await,
                 None => Err(Code::SystemError),
             };
             (asked, outcome)

@@ -10,7 +10,7 @@ use milena_admin::Error;
 use serde::Serialize;
 
 /// Result of a route handler.
-pub type Answer = Result<Response<Full<Bytes>>, Refusal>;
+pub type ApiResult = Result<Response<Full<Bytes>>, ApiError>;
 
 /// Headers of every response. They allow only the console's own scripts and styles, and block requests to
 /// other hosts and framing.
@@ -28,27 +28,27 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ApiError {
     /// HTTP status.
     pub status: StatusCode,
     /// Message shown to the user.
     pub text: String,
 }
 
-impl Refusal {
+impl ApiError {
     /// Creates an error with the given status and message.
-    pub fn new(status: StatusCode, text: impl Into<String>) -> Refusal {
-        Refusal { status, text: text.into() }
+    pub fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
+        ApiError { status, text: text.into() }
     }
 
     /// Creates a 400 Bad Request error.
-    pub fn wrong(text: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, text)
+    pub fn bad_request(text: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, text)
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
         let is_forbidden = error.kafka().is_some_and(|kafka| kafka.name().ends_with("AUTHORIZATION_FAILED"));
         let status = match &error {
             Error::Login { .. } => StatusCode::UNAUTHORIZED,
@@ -59,21 +59,21 @@ impl From<Error> for Refusal {
             Error::Missing(_) | Error::Registry { status: 404, .. } => StatusCode::NOT_FOUND,
             _ => StatusCode::BAD_GATEWAY,
         };
-        Refusal::new(status, error.to_string())
+        ApiError::new(status, error.to_string())
     }
 }
 
-impl From<Refusal> for Response<Full<Bytes>> {
-    fn from(refusal: Refusal) -> Response<Full<Bytes>> {
+impl From<ApiError> for Response<Full<Bytes>> {
+    fn from(refusal: ApiError) -> Response<Full<Bytes>> {
         let body = serde_json::json!({ "error": refusal.text }).to_string();
         respond(refusal.status, "application/json", body.into())
     }
 }
 
 /// Returns an uncacheable JSON response.
-pub fn json(told: &impl Serialize) -> Answer {
+pub fn json(told: &impl Serialize) -> ApiResult {
     let body = serde_json::to_vec(told)
-        .map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let mut response = respond(StatusCode::OK, "application/json", body.into());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
@@ -81,7 +81,7 @@ pub fn json(told: &impl Serialize) -> Answer {
 
 /// Returns 405 Method Not Allowed.
 pub fn wrong_method() -> Response<Full<Bytes>> {
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported").into()
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported").into()
 }
 
 /// Builds a response with the security headers.

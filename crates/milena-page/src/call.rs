@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::{HeaderMap, Method, Request, StatusCode, body::Body, header::AUTHORIZATION};
 use serde::de::DeserializeOwned;
 
-use crate::{Credentials, answer::Refusal};
+use crate::{Credentials, answer::ApiError};
 
 /// Maximum body size in bytes. Fits a record of the default `max.message.bytes` with every byte JSON-escaped.
 const MAX_BODY: usize = 8 << 20;
@@ -16,7 +16,7 @@ const MAX_BODY: usize = 8 << 20;
 const MAX_BODY_TOKENS: usize = 20_000;
 
 /// A fully read API request.
-pub struct Call {
+pub struct ApiRequest {
     /// GET for reads, POST for changes.
     pub method: Method,
     /// Request headers.
@@ -25,9 +25,9 @@ pub struct Call {
     body: Bytes,
 }
 
-impl Call {
+impl ApiRequest {
     /// Reads the whole request. `memory_bytes` lowers the limit for its body.
-    pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<Call, Refusal>
+    pub async fn read<B>(request: Request<B>, memory_bytes: usize) -> Result<ApiRequest, ApiError>
     where
         B: Body<Data = Bytes>,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -36,11 +36,12 @@ impl Call {
         let query = head.uri.query().unwrap_or_default();
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         let limit = MAX_BODY.min(memory_bytes);
-        let unread =
-            || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body exceeds {limit} bytes"));
+        let unread = || {
+            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body exceeds {limit} bytes"))
+        };
         // Reading fails only if the body is too large or the browser has disconnected.
         let body = Limited::new(Box::pin(body), limit).collect().await.map_err(|_| unread())?.to_bytes();
-        Ok(Call { method: head.method, headers: head.headers, query, body })
+        Ok(ApiRequest { method: head.method, headers: head.headers, query, body })
     }
 
     /// Returns the credentials in the `Authorization` header.
@@ -65,32 +66,32 @@ impl Call {
     }
 
     /// Returns a required query parameter.
-    pub fn need(&self, name: &str) -> Result<&str, Refusal> {
-        self.get(name).ok_or_else(|| Refusal::wrong(format!("{name} is missing")))
+    pub fn need(&self, name: &str) -> Result<&str, ApiError> {
+        self.get(name).ok_or_else(|| ApiError::bad_request(format!("{name} is missing")))
     }
 
     /// Parses an optional query parameter.
-    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
-        let wrong = |text| Refusal::wrong(format!("{name}: {text:?} is not a valid number"));
+    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
+        let wrong = |text| ApiError::bad_request(format!("{name}: {text:?} is not a valid number"));
         self.get(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
     }
 
     /// Returns the requested page of a list as offset and length.
-    pub fn window(&self) -> Result<(usize, usize), Refusal> {
+    pub fn window(&self) -> Result<(usize, usize), ApiError> {
         Ok((self.number("from")?.unwrap_or(0), self.count()?))
     }
 
     /// Returns the requested page size.
-    pub fn count(&self) -> Result<usize, Refusal> {
+    pub fn count(&self) -> Result<usize, ApiError> {
         Ok(self.number("count")?.unwrap_or(50).min(500))
     }
 
     /// Parses the body as JSON.
-    pub fn body<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+    pub fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         if milena_schemas::count_json_tokens(&self.body) > MAX_BODY_TOKENS {
             let text = format!("the body has more than {MAX_BODY_TOKENS} JSON keys and values");
-            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        serde_json::from_slice(&self.body).map_err(|error| Refusal::wrong(error.to_string()))
+        serde_json::from_slice(&self.body).map_err(|error| ApiError::bad_request(error.to_string()))
     }
 }

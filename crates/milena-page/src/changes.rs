@@ -16,8 +16,8 @@ use tokio::{
 };
 
 use crate::{
-    answer::{self, Answer, Refusal},
-    call::Call,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
     records::record_at,
     sessions::Session,
 };
@@ -116,7 +116,7 @@ enum ResetTo {
 }
 
 /// Handles a POST request, then invalidates the session's caches.
-pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
+pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
     let answer = match route {
         "topics" => make_topic(session, call.body()?).await,
         "deleted" => restore(session, call.body()?).await,
@@ -127,16 +127,16 @@ pub async fn answer(session: &Session, route: &str, call: &Call) -> Answer {
         "skip" => skip_record(session, call.body()?).await,
         "quotas" => change_quota(session, call.body()?).await,
         "offsets" => reset_offsets(session, call.body()?).await,
-        _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),
+        _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),
     };
     session.forget().await;
     answer
 }
 
-async fn make_topic(session: &Session, asked: MakeTopic) -> Answer {
+async fn make_topic(session: &Session, asked: MakeTopic) -> ApiResult {
     let MakeTopic { name, partitions, replicas, settings: mut config } = asked;
     for (name, value) in &mut config {
-        *value = plain_value(name, value).map_err(Refusal::wrong)?;
+        *value = plain_value(name, value).map_err(ApiError::bad_request)?;
     }
     let topic = NewTopic { name, partitions, replicas, config };
     let cluster = session.cluster().await?.clone();
@@ -148,41 +148,44 @@ async fn make_topic(session: &Session, asked: MakeTopic) -> Answer {
     answer::json(&json!({}))
 }
 
-async fn restore(session: &Session, asked: Restore) -> Answer {
+async fn restore(session: &Session, asked: Restore) -> ApiResult {
     let deleted = session.deleted().await?;
     let topic = deleted.iter().find(|topic| topic.id == asked.id).cloned();
-    let gone = || Refusal::new(StatusCode::NOT_FOUND, "this topic can no longer be restored");
+    let gone = || ApiError::new(StatusCode::NOT_FOUND, "this topic can no longer be restored");
     let (topic, cluster) = (topic.ok_or_else(gone)?, session.cluster().await?.clone());
     aside(async move || cluster.restore_topic(&topic, &asked.name).await).await?;
     answer::json(&json!({}))
 }
 
-async fn add_partitions(session: &Session, asked: AddPartitions) -> Answer {
+async fn add_partitions(session: &Session, asked: AddPartitions) -> ApiResult {
     let cluster = session.cluster().await?.clone();
     aside(async move || cluster.grow_topic(&asked.topic, asked.partitions).await).await?;
     answer::json(&json!({}))
 }
 
 /// Runs a future on a blocking thread, for admin calls whose futures the compiler cannot prove to be `Send`.
-async fn aside<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), Refusal>
+async fn aside<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), ApiError>
 where
     F: Future<Output = milena_admin::Result<()>>,
 {
     let runtime = Handle::current();
     let done = spawn_blocking(move || runtime.block_on(act())).await;
-    let ended = |error: JoinError| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
+    let ended = |error: JoinError| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     Ok(done.map_err(ended)??)
 }
 
-async fn change_setting(session: &Session, asked: ChangeSetting) -> Answer {
-    let value =
-        asked.value.map(|value| plain_value(&asked.name, &value)).transpose().map_err(Refusal::wrong)?;
+async fn change_setting(session: &Session, asked: ChangeSetting) -> ApiResult {
+    let value = asked
+        .value
+        .map(|value| plain_value(&asked.name, &value))
+        .transpose()
+        .map_err(ApiError::bad_request)?;
     let changes = BTreeMap::from([(asked.name, value)]);
     session.cluster().await?.change_settings(&Resource::Topic(asked.topic), &changes).await?;
     answer::json(&json!({}))
 }
 
-async fn produce(session: &Session, asked: Produce) -> Answer {
+async fn produce(session: &Session, asked: Produce) -> ApiResult {
     let header = |(key, value): (String, String)| Header { key, value: Some(value.into()) };
     let mut record = NewRecord {
         partition: asked.partition,
@@ -197,14 +200,14 @@ async fn produce(session: &Session, asked: Produce) -> Answer {
         if let Some(encoder) = Encoder::find(cluster, &asked.topic, part, &SchemaChoice::OfTopic).await? {
             *typed = encoder
                 .encode(typed, None)
-                .map_err(|why| Refusal::wrong(format!("The {} {why}", part.name())))?;
+                .map_err(|why| ApiError::bad_request(format!("The {} {why}", part.name())))?;
         }
     }
     write_record(session, &asked.topic, &record).await
 }
 
 /// Copies a record byte for byte on the server, because the browser may have only a truncated version.
-async fn send_again(session: &Session, asked: SendAgain) -> Answer {
+async fn send_again(session: &Session, asked: SendAgain) -> ApiResult {
     let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
     // Keep the partition, because the original producer may use a different partitioner.
     let partition = (asked.to == asked.topic).then_some(asked.partition);
@@ -213,7 +216,7 @@ async fn send_again(session: &Session, asked: SendAgain) -> Answer {
     write_record(session, &asked.to, &record).await
 }
 
-async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> Answer {
+async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> ApiResult {
     let mut writer = Writer::new(session.cluster().await?, topic, Options::default()).await?;
     writer.add(record).await?;
     let written = writer.flush().await?;
@@ -222,8 +225,8 @@ async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> Ans
     answer::json(&place)
 }
 
-async fn reset_offsets(session: &Session, asked: ResetOffsets) -> Answer {
-    let at = || asked.at.ok_or_else(|| Refusal::wrong("at is missing"));
+async fn reset_offsets(session: &Session, asked: ResetOffsets) -> ApiResult {
+    let at = || asked.at.ok_or_else(|| ApiError::bad_request("at is missing"));
     let destination = match asked.to {
         ResetTo::Earliest => Destination::Place(Place::Earliest),
         ResetTo::Latest => Destination::Place(Place::Latest),
@@ -237,10 +240,12 @@ async fn reset_offsets(session: &Session, asked: ResetOffsets) -> Answer {
         let topic = asked
             .topic
             .as_ref()
-            .ok_or_else(|| Refusal::wrong("select a topic to reset a single partition"))?;
+            .ok_or_else(|| ApiError::bad_request("select a topic to reset a single partition"))?;
         changes.retain(|change| change.partition == partition);
         if changes.is_empty() {
-            return Err(Refusal::wrong(format!("topic {topic} has no partition {partition} with a leader")));
+            return Err(ApiError::bad_request(format!(
+                "topic {topic} has no partition {partition} with a leader"
+            )));
         }
     }
     if !asked.preview {
@@ -249,13 +254,13 @@ async fn reset_offsets(session: &Session, asked: ResetOffsets) -> Answer {
     answer::json(&json!({ "partitions": changes }))
 }
 
-async fn skip_record(session: &Session, asked: SkipRecord) -> Answer {
+async fn skip_record(session: &Session, asked: SkipRecord) -> ApiResult {
     let cluster = session.cluster().await?;
     let behind = Destination::Offset(asked.offset.saturating_add(1));
     let mut changes = cluster.plan_reset(&asked.group, &[&asked.topic], behind).await?;
     changes.retain(|change| change.partition == asked.partition && change.from == Some(asked.committed));
     if changes.is_empty() {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             StatusCode::CONFLICT,
             "the group's committed offset has changed; nothing was skipped",
         ));
@@ -264,10 +269,13 @@ async fn skip_record(session: &Session, asked: SkipRecord) -> Answer {
     answer::json(&json!({ "partitions": changes }))
 }
 
-async fn change_quota(session: &Session, asked: ChangeQuota) -> Answer {
-    let owner = asked.of.parse().map_err(Refusal::wrong)?;
-    let limit =
-        asked.value.map(|value| parse_limit(&asked.name, &value)).transpose().map_err(Refusal::wrong)?;
+async fn change_quota(session: &Session, asked: ChangeQuota) -> ApiResult {
+    let owner = asked.of.parse().map_err(ApiError::bad_request)?;
+    let limit = asked
+        .value
+        .map(|value| parse_limit(&asked.name, &value))
+        .transpose()
+        .map_err(ApiError::bad_request)?;
     session.cluster().await?.change_quotas(&owner, &BTreeMap::from([(asked.name, limit)])).await?;
     answer::json(&json!({}))
 }

@@ -4,13 +4,13 @@ use milena_admin::ConnectedClient;
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer},
-    call::Call,
+    answer::{self, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
 /// Answers `/api/clients`: one page of the connections.
-pub async fn connected(session: &Session, call: &Call) -> Answer {
+pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let mut clients = session.cluster().await?.connected_clients().await?.unwrap_or_default();
@@ -34,13 +34,13 @@ pub async fn connected(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/transactions`.
-pub async fn transactions(session: &Session) -> Answer {
+pub async fn transactions(session: &Session) -> ApiResult {
     let transactions = session.cluster().await?.open_transactions().await?;
     answer::json(&json!({ "transactions": transactions }))
 }
 
 /// Answers `/api/quotas`.
-pub async fn quotas(session: &Session) -> Answer {
+pub async fn quotas(session: &Session) -> ApiResult {
     let quotas = session.cluster().await?.quotas().await?;
     answer::json(&json!({ "quotas": quotas }))
 }

@@ -12,7 +12,7 @@ use hyper::{
     header::{CACHE_CONTROL, ETAG, HeaderValue, IF_NONE_MATCH},
 };
 
-use crate::answer::{Refusal, respond};
+use crate::answer::{ApiError, respond};
 
 const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -65,7 +65,7 @@ pub fn answer(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
         let text = format!(
             "{path} not found: the web console is at /, probes are at /livez and /readyz, metrics at /metrics"
         );
-        return Refusal::new(StatusCode::NOT_FOUND, text).into();
+        return ApiError::new(StatusCode::NOT_FOUND, text).into();
     };
     let mut hash = DefaultHasher::new();
     content.hash(&mut hash);

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer},
-    call::Call,
+    answer::{self, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
@@ -56,7 +56,7 @@ async fn ask_lags(session: &Session) -> Result<Lags> {
 }
 
 /// Answers `/api/groups`: one page of them.
-pub async fn answer(session: &Session, call: &Call) -> Answer {
+pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let groups = lags(session).await?;
     let hidden = groups.is_empty() && session.hides_topics().await?;
@@ -79,7 +79,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/lagging`: stalled groups first, then other groups that are not advancing.
-pub async fn lagging(session: &Session) -> Answer {
+pub async fn lagging(session: &Session) -> ApiResult {
     let groups = lags(session).await?;
     let mut rows: Vec<_> =
         groups.iter().map(GroupRow::of).filter(|row| row.standing.reason.is_some()).collect();
@@ -91,7 +91,7 @@ pub async fn lagging(session: &Session) -> Answer {
 }
 
 /// Answers `/api/group`: the group's partitions, consumers and next unconsumed records.
-pub async fn one(session: &Session, call: &Call) -> Answer {
+pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     #[derive(Serialize)]
     struct OneGroup<'a> {
         #[serde(flatten)]
@@ -107,7 +107,7 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/readers`: the groups that consume a topic, with their lag on it.
-pub async fn readers(session: &Session, call: &Call) -> Answer {
+pub async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = call.need("topic")?;
     let groups = lags(session).await?;
     let readers = groups.iter().filter_map(|group| {

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use hyper::{HeaderMap, Request, StatusCode, header};
 
-use crate::answer::Refusal;
+use crate::answer::ApiError;
 
 /// Checks that `Host` names this broker. Otherwise a site that resolves its own name to the broker could read
 /// the API.
-pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), Refusal> {
+pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), ApiError> {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     // HTTP/2 and absolute-form requests carry the host in the URI.
     let authority = given.or_else(|| request.uri().authority().map(|authority| authority.as_str()));
@@ -20,7 +20,7 @@ pub fn check_host<B>(request: &Request<B>, names: &[String]) -> Result<(), Refus
         "host {host:?} is not allowed: open the web console by IP address or as localhost, or add the name to \
          the broker config milena.page.hosts"
     );
-    Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, text))
+    Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, text))
 }
 
 /// Returns whether the host is an IP address, `localhost` or one of `names`, none of which an attacker can
@@ -42,7 +42,7 @@ fn host_of(authority: &str) -> &str {
 }
 
 /// Checks that the request comes from the console itself, not from another site open in the browser.
-pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn check_origin(headers: &HeaderMap) -> Result<(), ApiError> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let own = text(header::HOST);
     let origin =
@@ -51,7 +51,7 @@ pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     if own.is_some() && own == origin && is_json {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         StatusCode::FORBIDDEN,
         "cross-origin change rejected: Origin must match Host, and the body must be JSON",
     ))
@@ -61,13 +61,13 @@ pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
 mod tests {
     use super::*;
 
-    fn host(host: &str) -> Result<(), Refusal> {
+    fn host(host: &str) -> Result<(), ApiError> {
         let request = Request::builder().uri("/").header("host", host).body(()).unwrap();
         check_host(&request, &["demo-page".to_owned(), "kafka.example.com".to_owned()])
     }
 
     #[test]
-    fn a_name_that_somebody_else_leads_here_is_refused() {
+    fn rejects_unknown_host_names() {
         for good in [
             "localhost:8080",
             "LOCALHOST",
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_page_changes_something() {
+    fn rejects_cross_origin_changes() {
         let check = |host: &str, origin: Option<&str>, kind: &str| {
             let mut headers = HeaderMap::new();
             headers.insert("host", host.parse().unwrap());

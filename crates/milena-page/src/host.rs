@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traffic_of_several_brokers_ends_now() {
+    fn traffic_is_aligned_at_newest_sample() {
         let mut all = Traffic { seconds: 5, taken: vec![1, 2], given: vec![1, 2, 3] };
         let other = Traffic { seconds: 5, taken: vec![10, 20, 30], given: vec![10] };
         all.add(&Traffic::decode(&other.encode()).unwrap());

@@ -5,11 +5,11 @@
 //! brokers enforce ACLs on everything it shows or changes.
 
 mod answer;
+mod cache;
 mod call;
 mod changes;
 mod clients;
 mod files;
-mod fresh;
 mod groups;
 mod guard;
 mod host;
@@ -30,7 +30,7 @@ use std::{error::Error, sync::Arc};
 
 pub use host::{Credentials, Host, LogIn, LoginWays, Traffic};
 
-use call::Call;
+use call::ApiRequest;
 use sessions::Sessions;
 
 /// The web console of one broker.
@@ -60,7 +60,7 @@ impl Page {
             let reads = request.method() == Method::GET || request.method() == Method::HEAD;
             return if reads { files::answer(&path, request.headers()) } else { answer::wrong_method() };
         };
-        let call = match Call::read(request, self.host.memory_bytes()).await {
+        let call = match ApiRequest::read(request, self.host.memory_bytes()).await {
             Ok(call) => call,
             Err(refusal) => return refusal.into(),
         };

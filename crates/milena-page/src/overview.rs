@@ -6,7 +6,7 @@ use milena_admin::{Ailing, Broker, Condition, LogDir, Move, Topic};
 use serde::Serialize;
 
 use crate::{
-    answer::{self, Answer},
+    answer::{self, ApiResult},
     sessions::Session,
 };
 
@@ -19,7 +19,7 @@ struct Overview<'a> {
     cluster_id: Option<String>,
     brokers: Vec<BrokerRow<'a>>,
     /// Brokers that are down.
-    away: Vec<Away>,
+    away: Vec<DownBroker>,
     topics: usize,
     /// Whether ACLs hide all topics from this user.
     topics_hidden: bool,
@@ -44,7 +44,7 @@ struct BrokerRow<'a> {
 }
 
 #[derive(Serialize)]
-struct Away {
+struct DownBroker {
     id: i32,
     #[serde(flatten)]
     load: Load,
@@ -74,7 +74,7 @@ struct Cause {
 }
 
 /// Answers `/api/overview`.
-pub async fn answer(session: &Session) -> Answer {
+pub async fn answer(session: &Session) -> ApiResult {
     let cluster = session.cluster().await?;
     let (seen, topics, health, disks, moves) = futures::join!(
         cluster.overview(),
@@ -98,7 +98,7 @@ pub async fn answer(session: &Session) -> Answer {
     answer::json(&Overview {
         cluster_id: seen.cluster_id,
         full: brokers.iter().flat_map(|row| &row.disks).filter(unusable).count(),
-        away: health.missing.iter().map(|id| Away { id: *id, load: load(*id) }).collect(),
+        away: health.missing.iter().map(|id| DownBroker { id: *id, load: load(*id) }).collect(),
         topics: topics.len(),
         topics_hidden,
         partitions: health.partitions,
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_that_only_waits_for_its_new_replica_is_well() {
+    fn partition_waiting_for_added_replica_is_healthy() {
         let ailing = |isr: &[i32]| Ailing {
             topic: "t".to_owned(),
             partition: Partition {

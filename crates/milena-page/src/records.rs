@@ -18,15 +18,15 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer, Refusal},
-    call::Call,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
     sessions::Session,
     topic::led,
 };
 use data::Data;
 pub use export::export;
 use filter::Filter;
-use walk::{Found, Past, Walk, Way};
+use walk::{Found, PageCursor, PartitionCursor, Walk};
 
 /// Bytes of a key or value in a list, enough for one line on a wide screen.
 const LISTED_VALUE_BYTES: usize = 1024;
@@ -62,7 +62,7 @@ struct Records {
 }
 
 /// Answers `/api/records`.
-pub async fn answer(session: &Session, call: &Call) -> Answer {
+pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let count = call.count()?;
     let filter = Filter::new(call.get("key"), call.get("value"), call.get("header"))?;
     let cluster = session.cluster().await?;
@@ -73,10 +73,10 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
         topic.partitions.retain(|known| known.partition == partition);
         if topic.partitions.is_empty() {
             let text = format!("topic {} has no partition {partition} with a leader", topic.name);
-            return Err(Refusal::new(StatusCode::NOT_FOUND, text));
+            return Err(ApiError::new(StatusCode::NOT_FOUND, text));
         }
     }
-    let past: Past = call.get("past").unwrap_or_default().parse()?;
+    let past: PageCursor = call.get("past").unwrap_or_default().parse()?;
     let mut walk = begin(cluster, &topic, call, &past).await?;
     let (mut searched, mut bytes) = (0, 0);
     let mut decoder = decoder_for(cluster, call);
@@ -113,7 +113,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
 }
 
 /// Returns a schema decoder, or `None` if the user asked for raw records.
-fn decoder_for(cluster: &Cluster, call: &Call) -> Option<Decoder> {
+fn decoder_for(cluster: &Cluster, call: &ApiRequest) -> Option<Decoder> {
     call.get("topic").filter(|_| call.get("raw").is_none()).map(|topic| Decoder::new(cluster, topic))
 }
 
@@ -121,9 +121,9 @@ fn decoder_for(cluster: &Cluster, call: &Call) -> Option<Decoder> {
 async fn begin(
     cluster: &Cluster,
     topic: &Topic,
-    call: &Call,
-    past: &Past,
-) -> std::result::Result<Walk<RecordRow>, Refusal> {
+    call: &ApiRequest,
+    past: &PageCursor,
+) -> std::result::Result<Walk<RecordRow>, ApiError> {
     let topics = std::slice::from_ref(topic);
     let (earliest, latest) = futures::join!(
         cluster.offsets(topics, Place::Earliest, true),
@@ -135,7 +135,7 @@ async fn begin(
     let times = match (from, at) {
         ("time", Some(time)) => Some(cluster.offsets(topics, Place::Time(time), true).await?),
         ("newest" | "oldest" | "time" | "offset", _) => None,
-        _ => return Err(Refusal::wrong("from must be newest, oldest, time or offset")),
+        _ => return Err(ApiError::bad_request("from must be newest, oldest, time or offset")),
     };
     let backwards = from == "newest";
     let way = |partition: i32| {
@@ -147,7 +147,7 @@ async fn begin(
             _ => times.as_ref().and_then(|times| times.get(&place).copied()).unwrap_or(first),
         };
         let next = past.of(partition).unwrap_or(begin).clamp(first, end.max(first));
-        Some(Way::new(partition, next, if backwards { first } else { end }))
+        Some(PartitionCursor::new(partition, next, if backwards { first } else { end }))
     };
     let ways = topic.partitions.iter().filter_map(|known| way(known.partition)).collect();
     Ok(Walk::new(backwards, ways))
@@ -170,8 +170,8 @@ impl RecordRow {
 }
 
 /// Reads the record that the request names by topic, partition and offset.
-async fn find(session: &Session, call: &Call) -> std::result::Result<Record, Refusal> {
-    let missing = |name| Refusal::wrong(format!("{name} is missing"));
+async fn find(session: &Session, call: &ApiRequest) -> std::result::Result<Record, ApiError> {
+    let missing = |name| ApiError::bad_request(format!("{name} is missing"));
     let partition: i32 = call.number("partition")?.ok_or_else(|| missing("partition"))?;
     let offset: i64 = call.number("offset")?.ok_or_else(|| missing("offset"))?;
     record_at(session, call.need("topic")?, partition, offset).await
@@ -183,14 +183,14 @@ pub async fn record_at(
     topic: &str,
     partition: i32,
     offset: i64,
-) -> std::result::Result<Record, Refusal> {
+) -> std::result::Result<Record, ApiError> {
     let found = read(session.cluster().await?, topic, partition, offset).await?;
     found.ok_or_else(|| {
         let text = format!(
             "partition {partition} has no record at offset {offset}: it was deleted or compacted, is not written yet, or is \
              a transaction marker"
         );
-        Refusal::new(StatusCode::NOT_FOUND, text)
+        ApiError::new(StatusCode::NOT_FOUND, text)
     })
 }
 
@@ -205,7 +205,7 @@ async fn read(cluster: &Cluster, topic: &str, partition: i32, offset: i64) -> Re
     Ok(found)
 }
 
-async fn decode<'a>(session: &Session, call: &Call, record: &'a Record) -> Result<DecodedRecord<'a>> {
+async fn decode<'a>(session: &Session, call: &ApiRequest, record: &'a Record) -> Result<DecodedRecord<'a>> {
     Ok(match decoder_for(session.cluster().await?, call) {
         Some(mut decoder) => decoder.decode(record).await,
         None => DecodedRecord::raw(record),
@@ -213,7 +213,7 @@ async fn decode<'a>(session: &Session, call: &Call, record: &'a Record) -> Resul
 }
 
 /// Answers `/api/record`: one record in full.
-pub async fn one(session: &Session, call: &Call) -> Answer {
+pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let record = find(session, call).await?;
     let decoded = decode(session, call, &record).await?;
     let readable = decoded.readable();
@@ -235,7 +235,7 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/bytes`: the raw key or value as a download, or with `decoded` the schema-decoded form.
-pub async fn bytes(session: &Session, call: &Call) -> Answer {
+pub async fn bytes(session: &Session, call: &ApiRequest) -> ApiResult {
     let mut record = find(session, call).await?;
     if call.get("decoded").is_some() {
         let readable = decode(session, call, &record).await?.readable();

@@ -6,17 +6,17 @@ use serde_json::json;
 
 use crate::{
     Page,
-    answer::{self, Answer, Refusal},
-    call::Call,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
     changes, clients, groups, guard, overview, records, schemas, topic, topics, traffic,
 };
 
 /// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
-pub fn answer<'a>(page: &'a Page, route: &'a str, call: Call) -> BoxFuture<'a, Answer> {
+pub fn answer<'a>(page: &'a Page, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
     Box::pin(find(page, route, call))
 }
 
-async fn find(page: &Page, route: &str, call: Call) -> Answer {
+async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
     if route == "login" && call.method == Method::GET {
         return answer::json(&page.host.login_ways());
     }
@@ -26,7 +26,7 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         guard::check_origin(&call.headers)?;
         if !page.host.allows_changes() {
             let text = "the web console is read-only: set the broker config milena.page.changes=true to allow changes";
-            return Err(Refusal::new(StatusCode::FORBIDDEN, text));
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
         return changes::answer(session, route, &call).await;
     }
@@ -70,13 +70,13 @@ async fn find(page: &Page, route: &str, call: Call) -> Answer {
         "records" => records::answer(session, &call).await,
         "record" => records::one(session, &call).await,
         "bytes" => records::bytes(session, &call).await,
-        _ => Err(Refusal::new(StatusCode::NOT_FOUND, format!("there is no /api/{route}"))),
+        _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no /api/{route}"))),
     }
 }
 
 /// Turns the failure of an overview section into data. Sections fail during outages, when the rest is needed
 /// most.
-fn missing_part(refusal: Refusal) -> Answer {
+fn missing_part(refusal: ApiError) -> ApiResult {
     match refusal.status {
         StatusCode::UNAUTHORIZED => Err(refusal),
         _ => answer::json(&json!({ "error": refusal.text })),

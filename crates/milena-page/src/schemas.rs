@@ -5,8 +5,8 @@ use milena_admin::schemas::{Policy, Registry, SubjectVersion, side_by_side};
 use serde_json::{Value, json};
 
 use crate::{
-    answer::{self, Answer, Refusal},
-    call::Call,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
     groups::lags,
     sessions::Session,
 };
@@ -14,14 +14,14 @@ use crate::{
 /// Maximum number of versions listed per subject. The newest are kept.
 const LISTED_VERSIONS: usize = 50;
 
-async fn registry(session: &Session) -> Result<Registry, Refusal> {
+async fn registry(session: &Session) -> Result<Registry, ApiError> {
     let text = "No schema registry is available. Enable it with `schemaRegistry: {}` in the KafkaCluster, or use \
                 --schemas-listen in standalone mode if port 8081 is in use.";
-    session.cluster().await?.registry().await?.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, text))
+    session.cluster().await?.registry().await?.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, text))
 }
 
 /// Answers `/api/subjects`: one page of them.
-pub async fn subjects(session: &Session, call: &Call) -> Answer {
+pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let registry = registry(session).await?;
     let mut names = registry.subject_names(false).await?;
@@ -34,7 +34,7 @@ pub async fn subjects(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/subject`: its versions, their usage, and a diff of two versions, by default the last two.
-pub async fn one(session: &Session, call: &Call) -> Answer {
+pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let (name, registry) = (call.need("subject")?, registry(session).await?);
     let mut uses = registry.uses(name, LISTED_VERSIONS).await?;
     // Show the schemas even if the groups cannot be loaded.
@@ -65,11 +65,12 @@ pub async fn one(session: &Session, call: &Call) -> Answer {
 }
 
 /// Answers `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.
-pub async fn by_id(session: &Session, call: &Call) -> Answer {
-    let id: i32 = call.number("id")?.ok_or_else(|| Refusal::wrong("id is missing"))?;
+pub async fn by_id(session: &Session, call: &ApiRequest) -> ApiResult {
+    let id: i32 = call.number("id")?.ok_or_else(|| ApiError::bad_request("id is missing"))?;
     let found = registry(session).await?.versions_with_id(id).await?;
     let own = found.iter().find(|it| Some(it.subject.as_str()) == call.get("subject"));
-    let gone =
-        || Refusal::new(StatusCode::NOT_FOUND, format!("schema {id} is not in any subject that you can see"));
+    let gone = || {
+        ApiError::new(StatusCode::NOT_FOUND, format!("schema {id} is not in any subject that you can see"))
+    };
     answer::json(own.or(found.first()).ok_or_else(gone)?)
 }

@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use milena_admin::{Cluster, Config, DeletedTopic, GroupWatch, Health, LogDir, Result, Topic};
 use tokio::sync::OnceCell;
 
-use crate::{Credentials, Host, answer::Refusal, fresh::Fresh, groups::Lags, rates::Rates};
+use crate::{Credentials, Host, answer::ApiError, cache::Cached, groups::Lags, rates::Rates};
 
 /// Maximum number of sessions. Each holds a few connections and the topic list.
 const MAX_SESSIONS: usize = 32;
@@ -30,12 +30,12 @@ struct SessionEntry {
 pub struct Session {
     config: Config,
     cluster: OnceCell<Cluster>,
-    topics: Fresh<Vec<Topic>>,
-    health: Fresh<Health>,
-    disks: Fresh<Vec<LogDir>>,
-    deleted: Fresh<Vec<DeletedTopic>>,
+    topics: Cached<Vec<Topic>>,
+    health: Cached<Health>,
+    disks: Cached<Vec<LogDir>>,
+    deleted: Cached<Vec<DeletedTopic>>,
     /// Lag of all groups.
-    pub lags: Fresh<Lags>,
+    pub lags: Cached<Lags>,
     /// Tracks the record at which each group is waiting.
     pub group_watch: tokio::sync::Mutex<GroupWatch>,
     hides_topics: OnceCell<bool>,
@@ -49,27 +49,27 @@ impl Sessions {
         &self,
         host: &dyn Host,
         credentials: Option<Credentials>,
-    ) -> std::result::Result<Arc<Session>, Refusal> {
+    ) -> std::result::Result<Arc<Session>, ApiError> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(entry) = all.get_mut(&credentials) {
             entry.used = Instant::now();
             return Ok(entry.session.clone());
         }
-        let log_in = |_| Refusal::new(StatusCode::UNAUTHORIZED, "log in to see this cluster");
+        let log_in = |_| ApiError::new(StatusCode::UNAUTHORIZED, "log in to see this cluster");
         let session = Arc::new(Session::new(host.client(credentials.as_ref()).map_err(log_in)?));
         if all.len() >= MAX_SESSIONS {
             let longest = all.iter().min_by_key(|(_, entry)| entry.used).map(|(key, _)| key.clone());
             longest.and_then(|key| all.remove(&key));
         }
         if all.is_empty() {
-            tokio::spawn(self.clone().forget_the_gone());
+            tokio::spawn(self.clone().close_idle_sessions());
         }
         all.insert(credentials, SessionEntry { session: session.clone(), used: Instant::now() });
         Ok(session)
     }
 
     /// Closes idle sessions. Exits after the last one, so that an unused console costs nothing.
-    async fn forget_the_gone(self) {
+    async fn close_idle_sessions(self) {
         loop {
             tokio::time::sleep(SESSION_IDLE_TIMEOUT / 2).await;
             let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,11 +87,11 @@ impl Session {
         Session {
             config,
             cluster: OnceCell::new(),
-            topics: Fresh::default(),
-            health: Fresh::default(),
-            disks: Fresh::default(),
-            deleted: Fresh::default(),
-            lags: Fresh::default(),
+            topics: Cached::default(),
+            health: Cached::default(),
+            disks: Cached::default(),
+            deleted: Cached::default(),
+            lags: Cached::default(),
             group_watch: tokio::sync::Mutex::default(),
             hides_topics: OnceCell::new(),
             rates: Rates::default(),

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer},
-    call::Call,
+    answer::{self, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
@@ -26,7 +26,7 @@ struct PartitionRow<'a> {
 }
 
 /// Answers `/api/topic`.
-pub async fn partitions(session: &Session, call: &Call) -> Answer {
+pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
     let cluster = session.cluster().await?;
     let topic = cluster.topic(call.need("topic")?).await?;
     let led = [led(&topic)];
@@ -79,7 +79,7 @@ struct SettingRow {
 }
 
 /// Answers `/api/settings`: topic-level overrides first, then other non-default values.
-pub async fn settings(session: &Session, call: &Call) -> Answer {
+pub async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
     let topic = Resource::Topic(call.need("topic")?.to_owned());
     let mut settings = session.cluster().await?.settings_with_defaults(&topic).await?;
     settings.sort_by_key(|setting| (setting.source != Source::Topic, !setting.is_changed()));

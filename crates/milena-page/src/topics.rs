@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer},
-    call::Call,
+    answer::{self, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
@@ -39,10 +39,10 @@ struct TopicRow {
 }
 
 /// Maximum number of soft-deleted topics shown. A search finds the others.
-const MOST_DELETED: usize = 50;
+const MAX_DELETED_TOPICS: usize = 50;
 
 /// Answers `/api/topics`: one page of them.
-pub async fn answer(session: &Session, call: &Call) -> Answer {
+pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let cluster = session.cluster().await?;
     let (topics, disks, deleted) = futures::join!(session.topics(), session.disks(), session.deleted());
@@ -95,7 +95,7 @@ pub async fn answer(session: &Session, call: &Call) -> Answer {
     let deleted = deleted.unwrap_or_default();
     let deleted = deleted.iter().filter(|topic| topic.name.to_lowercase().contains(&wanted));
     answer::json(&Topics {
-        deleted: deleted.take(MOST_DELETED).cloned().collect(),
+        deleted: deleted.take(MAX_DELETED_TOPICS).cloned().collect(),
         all: topics.iter().filter(shown).count(),
         hidden,
         found: found.len(),
@@ -121,7 +121,7 @@ fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
 const BUSIEST_TOPICS: usize = 5;
 
 /// Answers `/api/busiest`: the topics with the highest produce rate.
-pub async fn busiest(session: &Session) -> Answer {
+pub async fn busiest(session: &Session) -> ApiResult {
     let (cluster, topics) = (session.cluster().await?, session.topics().await?);
     let own: Vec<&Topic> = topics.iter().filter(|topic| !topic.internal).collect();
     session.rates.measure(cluster, &own, true).await?;

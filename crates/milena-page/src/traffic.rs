@@ -4,13 +4,13 @@ use milena_admin::{TrafficBy, TrafficRow, ZoneBytes};
 use serde_json::json;
 
 use crate::{
-    answer::{self, Answer},
-    call::Call,
+    answer::{self, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
 /// Answers `/api/applications`: one page of the rows, and the sum of all that were found.
-pub async fn by_application(session: &Session, call: &Call) -> Answer {
+pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let by = match call.get("by") {

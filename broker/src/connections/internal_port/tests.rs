@@ -30,7 +30,7 @@ const FOLLOWER: &str = "1.00000002-0";
 const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
 
 /// Broker 0 and its internal listener. It leads a partition that brokers 1 and 2 may follow.
-struct Scene {
+struct Fixture {
     cluster: Arc<Embedded>,
     broker: Arc<Broker>,
     partition: Arc<Partition>,
@@ -40,8 +40,8 @@ struct Scene {
     folder: TempDir,
 }
 
-impl Scene {
-    async fn new() -> Scene {
+impl Fixture {
+    async fn new() -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
         let cluster = testing::cluster(folder.path());
@@ -51,12 +51,12 @@ impl Scene {
         let port = listener.address().port();
         let (stop, stopped) = watch::channel(false);
         tokio::spawn(serve_internal_port(listener, broker.clone(), stopped));
-        let scene = Scene { cluster, broker, partition, port, keys, stop, folder };
-        scene.register(0, info(Some((port, scene.keys[0].public()))));
-        scene.register(1, info(Some((1, scene.keys[1].public()))));
-        scene.register(2, info(Some((1, scene.keys[2].public()))));
-        scene.lead();
-        scene
+        let fixture = Fixture { cluster, broker, partition, port, keys, stop, folder };
+        fixture.register(0, info(Some((port, fixture.keys[0].public()))));
+        fixture.register(1, info(Some((1, fixture.keys[1].public()))));
+        fixture.register(2, info(Some((1, fixture.keys[2].public()))));
+        fixture.lead();
+        fixture
     }
 
     fn register(&self, id: i32, info: BrokerInfo) {
@@ -128,61 +128,61 @@ async fn hear(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> V
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_learns_nothing_and_changes_nothing() {
-    let scene = Scene::new().await;
-    let old = scene.keys[1].clone();
+async fn unauthenticated_peer_cannot_read_or_change_state() {
+    let fixture = Fixture::new().await;
+    let old = fixture.keys[1].clone();
     let new = KeyPair::generate().unwrap();
-    scene.register(1, info(Some((1, new.public()))));
-    let (unknown, other) = (KeyPair::generate().unwrap(), &scene.keys[2]);
+    fixture.register(1, info(Some((1, new.public()))));
+    let (unknown, other) = (KeyPair::generate().unwrap(), &fixture.keys[2]);
     let refused = [(&unknown, 1), (&unknown, 7), (other, 1), (&old, 1)].map(|(key, id)| {
-        let scene = &scene;
-        async move { scene.present(key, Member::Broker(id)).await.err().map(|error| error.kind()) }
+        let fixture = &fixture;
+        async move { fixture.present(key, Member::Broker(id)).await.err().map(|error| error.kind()) }
     });
     let refused = async { assert_eq!(join_all(refused).await, [Some(io::ErrorKind::PermissionDenied); 4]) };
     let operator = async {
-        let error = scene.present(&new, Member::Operator).await.err().unwrap();
+        let error = fixture.present(&new, Member::Operator).await.err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "a broker's key is not the operator's");
     };
     // Without any key, in plain text.
     let question = log_ends::Request::default().encode();
     let plain = async {
-        for said in [scene.forged(), question.clone(), b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
-            let heard = hear(scene.connect().await, &said).await;
+        for said in [fixture.forged(), question.clone(), b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
+            let heard = hear(fixture.connect().await, &said).await;
             assert!(heard.len() < 16, "more than an alert of TLS: {heard:?}");
         }
     };
     tokio::join!(refused, operator, plain);
-    assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
+    assert!(fixture.partition.is_leader() && !fixture.broker.peers.replication.has_session(1));
     // A broker can neither impersonate another broker nor send operator queries.
-    let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
-    assert!(hear(broker_2, &scene.forged()).await.is_empty());
-    let broker_2 = scene.present(other, Member::Broker(2)).await.unwrap();
+    let broker_2 = fixture.present(other, Member::Broker(2)).await.unwrap();
+    assert!(hear(broker_2, &fixture.forged()).await.is_empty());
+    let broker_2 = fixture.present(other, Member::Broker(2)).await.unwrap();
     assert!(hear(broker_2, &question).await.is_empty());
-    assert!(scene.partition.is_leader() && !scene.broker.peers.replication.has_session(1));
+    assert!(fixture.partition.is_leader() && !fixture.broker.peers.replication.has_session(1));
     // The same frames are accepted from broker 1 itself.
-    let broker_1 = scene.present(&new, Member::Broker(1)).await.unwrap();
+    let broker_1 = fixture.present(&new, Member::Broker(1)).await.unwrap();
     let follows = tokio::spawn({
-        let said = scene.forged();
+        let said = fixture.forged();
         async move { hear(broker_1, &said).await }
     });
-    until("it has stepped down", || !scene.partition.is_leader());
-    scene.stop.send_replace(true);
+    until("it has stepped down", || !fixture.partition.is_leader());
+    fixture.stop.send_replace(true);
     follows.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_operator_asks_with_the_key_that_the_lease_names() {
-    let scene = Scene::new().await;
+    let fixture = Fixture::new().await;
     let mut operator = loop {
         let (key, begun) = (KeyPair::generate().unwrap(), std::time::Instant::now());
         let is_told = async {
             // It connects before its key is in the Lease.
             tokio::time::sleep(Duration::from_millis(50)).await;
-            let own = info(Some((1, scene.keys[0].public())));
-            scene.register(0, BrokerInfo { operator: Some(key.public()), ..own });
+            let own = info(Some((1, fixture.keys[0].public())));
+            fixture.register(0, BrokerInfo { operator: Some(key.public()), ..own });
             begun.elapsed()
         };
-        let (operator, took) = tokio::join!(scene.present(&key, Member::Operator), is_told);
+        let (operator, took) = tokio::join!(fixture.present(&key, Member::Operator), is_told);
         // On a stalled machine, the key may arrive after the broker has stopped waiting for it.
         if operator.is_ok() || took < Duration::from_secs(2) {
             break operator.unwrap();
@@ -194,79 +194,82 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     assert_eq!(known_states::Response::decode(&answer).unwrap().broker, 0);
     // Another operator replica takes over.
     let next = KeyPair::generate().unwrap().public();
-    scene.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, scene.keys[0].public()))) });
+    fixture.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, fixture.keys[0].public()))) });
     assert!(hear(operator, &[]).await.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_ends_when_another_process_has_taken_the_place_of_its_end() {
-    let scene = Scene::new().await;
-    let folder = scene.folder.path().join("other");
-    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+async fn connection_closes_when_peer_is_replaced() {
+    let fixture = Fixture::new().await;
+    let folder = fixture.folder.path().join("other");
+    let other = testing::broker_of(&fixture.cluster, 1, &folder, &fixture.keys[1]);
     let connection = reach(&other.peers, 0).await.unwrap();
     assert!(!connection.is_encrypted(), "records go without a copy");
-    scene.register(1, info(Some((1, KeyPair::generate().unwrap().public()))));
+    fixture.register(1, info(Some((1, KeyPair::generate().unwrap().public()))));
     assert!(hear(connection, &[]).await.is_empty(), "it hangs up");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_that_are_to_encrypt_do() {
-    let scene = Scene::new().await;
-    let folder = scene.folder.path().join("other");
-    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+async fn inter_broker_ssl_encrypts_connections() {
+    let fixture = Fixture::new().await;
+    let folder = fixture.folder.path().join("other");
+    let other = testing::broker_of(&fixture.cluster, 1, &folder, &fixture.keys[1]);
     let config = [("security.inter.broker.protocol".to_owned(), "SSL".into())].into();
     let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
     // It is enough that one side requires encryption.
-    scene.broker.node.set_config(Arc::new(config));
+    fixture.broker.node.set_config(Arc::new(config));
     assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_encrypt_where_clients_do_unless_a_setting_says_otherwise() {
-    let scene = Scene::new().await;
-    let folder = scene.folder.path().join("other");
-    let other = testing::broker_of(&scene.cluster, 1, &folder, &scene.keys[1]);
+    let fixture = Fixture::new().await;
+    let folder = fixture.folder.path().join("other");
+    let other = testing::broker_of(&fixture.cluster, 1, &folder, &fixture.keys[1]);
     assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
     let served = r#"{"listeners": [{"name": "tls", "port": 9093, "tls": {"certificate": "", "key": ""}}]}"#;
     let served = Some(Arc::new(serde_json::from_str(served).unwrap()));
-    scene.cluster.set_listeners(0, milena_control::listeners::WantedListeners { served, refused: None });
+    fixture.cluster.set_listeners(0, milena_control::listeners::WantedListeners { served, refused: None });
     assert!(reach(&other.peers, 0).await.unwrap().is_encrypted());
     let config = [("security.inter.broker.protocol".to_owned(), "PLAINTEXT".into())].into();
     let config = milena_config::BrokerConfig::new(milena_config::Values::new(config).unwrap());
-    scene.broker.node.set_config(Arc::new(config));
+    fixture.broker.node.set_config(Arc::new(config));
     assert!(!reach(&other.peers, 0).await.unwrap().is_encrypted());
 }
 
 /// Connects a follower to the client port from the given local address.
-async fn calls_from(scene: &Scene, address: [u8; 4]) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
+async fn calls_from(
+    fixture: &Fixture,
+    address: [u8; 4],
+) -> (TcpStream, tokio::task::JoinHandle<io::Result<()>>) {
     let listener = Listener::bind((LOOPBACK, 0).into(), "").await.unwrap();
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind((address, 0).into()).unwrap();
     let stream = socket.connect(listener.address()).await.unwrap();
     let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
-    let (served, stop) = (listener.accept().await.unwrap(), scene.stop.subscribe());
-    (stream, tokio::spawn(serve_first_release(served, hello, scene.broker.peers.clone(), stop)))
+    let (served, stop) = (listener.accept().await.unwrap(), fixture.stop.subscribe());
+    (stream, tokio::spawn(serve_first_release(served, hello, fixture.broker.peers.clone(), stop)))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_of_the_first_release_is_served_from_its_address_while_it_runs_that() {
-    let scene = Scene::new().await;
+async fn first_release_broker_is_trusted_by_address_until_upgraded() {
+    let fixture = Fixture::new().await;
     let refused = |ended: io::Result<()>| ended.unwrap_err().kind() == io::ErrorKind::PermissionDenied;
-    let (stream, ended) = calls_from(&scene, LOOPBACK).await;
+    let (stream, ended) = calls_from(&fixture, LOOPBACK).await;
     assert!(refused(ended.await.unwrap()), "no rolling upgrade is in progress");
     assert!(hear(stream, &[]).await.is_empty());
 
-    scene.register(1, BrokerInfo { pod_ip: Some("127.0.0.1".into()), ..info(None) });
-    let (stream, ended) = calls_from(&scene, [127, 0, 0, 2]).await;
+    fixture.register(1, BrokerInfo { pod_ip: Some("127.0.0.1".into()), ..info(None) });
+    let (stream, ended) = calls_from(&fixture, [127, 0, 0, 2]).await;
     assert!(refused(ended.await.unwrap()), "unknown address");
     assert!(hear(stream, &[]).await.is_empty());
-    let (mut stream, ended) = calls_from(&scene, LOOPBACK).await;
+    let (mut stream, ended) = calls_from(&fixture, LOOPBACK).await;
     assert!(!read_frame(&mut stream, 64).await.unwrap().is_empty(), "it is welcome");
-    until("it follows", || scene.broker.peers.replication.has_session(1));
+    until("it follows", || fixture.broker.peers.replication.has_session(1));
 
     // Broker 1 is upgraded.
-    scene.register(1, info(Some((1, scene.keys[1].public()))));
+    fixture.register(1, info(Some((1, fixture.keys[1].public()))));
     ended.await.unwrap().unwrap();
-    let (_stream, ended) = calls_from(&scene, LOOPBACK).await;
+    let (_stream, ended) = calls_from(&fixture, LOOPBACK).await;
     assert!(refused(ended.await.unwrap()), "the rolling upgrade is over");
 }

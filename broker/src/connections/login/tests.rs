@@ -30,7 +30,7 @@ const ILLEGAL: i16 = 34;
 const FAILED: i16 = 58;
 
 /// A broker with the users alice (password `secret`) and bob (password `hidden`).
-struct Scene {
+struct Fixture {
     broker: Arc<Broker>,
     _folder: TempDir,
 }
@@ -38,8 +38,8 @@ struct Scene {
 /// A client connection.
 struct Client(Connection);
 
-impl Scene {
-    fn new(settings: &[(&str, &str)]) -> Scene {
+impl Fixture {
+    fn new(settings: &[(&str, &str)]) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let broker = testing::broker(folder.path());
         let values = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
@@ -51,7 +51,7 @@ impl Scene {
         );
         let image = ClusterImage { users: Arc::new(users), ..ClusterImage::default() };
         broker.peers.set_view(View { image: Arc::new(image), ..View::default() });
-        Scene { broker, _folder: folder }
+        Fixture { broker, _folder: folder }
     }
 
     /// Connects to a listener with the given `authentication`.
@@ -122,9 +122,9 @@ fn plain() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_knows_his_password_is_served() {
-    let scene = Scene::new(&[]);
-    let mut client = scene.connect(plain()).await;
+async fn correct_password_authenticates() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect(plain()).await;
     assert!(client.ask(3, &versions()).await.is_some());
     assert_eq!(client.choose("PLAIN").await, (0, vec!["PLAIN".to_owned()]));
     let answer = client.prove(b"\0alice\0secret").await;
@@ -142,60 +142,60 @@ fn versions() -> ApiVersionsRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_login_is_told_as_kafka_does_and_ends_the_connection() {
-    let scene = Scene::new(&[("connection.failed.authentication.delay.ms", "1")]);
+async fn failed_authentication_returns_kafka_error_and_closes_connection() {
+    let fixture = Fixture::new(&[("connection.failed.authentication.delay.ms", "1")]);
     let invalid = "Authentication failed: Invalid username or password";
     for (message, told) in [
         (&b"\0alice\0guess"[..], invalid),
         (b"\0nobody\0secret", invalid),
         (b"\0alice\0", "Authentication failed: password not specified"),
     ] {
-        let mut client = scene.connect(plain()).await;
+        let mut client = fixture.connect(plain()).await;
         client.choose("PLAIN").await;
         let answer = client.prove(message).await;
         assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
         assert!(!client.is_served().await);
     }
-    let mut client = scene.connect(json!({"type": "scram-sha-512"})).await;
+    let mut client = fixture.connect(json!({"type": "scram-sha-512"})).await;
     assert_eq!(client.choose("PLAIN").await, (UNSUPPORTED, vec!["SCRAM-SHA-512".to_owned()]));
     assert!(!client.is_served().await);
-    let mut client = scene.connect(json!({"type": "scram-sha-512"})).await;
+    let mut client = fixture.connect(json!({"type": "scram-sha-512"})).await;
     client.choose("SCRAM-SHA-512").await;
     let answer = client.prove(b"n,,n=alice").await;
     let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512";
     assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
-    assert_eq!(scene.broker.node.metrics.failed_logins.get(), 5);
+    assert_eq!(fixture.broker.node.metrics.failed_logins.get(), 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_do_not_go_in_plain_text_unless_that_is_allowed() {
-    let scene = Scene::new(&[]);
-    let mut client = scene.connect(json!({"type": "plain"})).await;
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect(json!({"type": "plain"})).await;
     assert_eq!(client.choose("PLAIN").await, (UNSUPPORTED, vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_else_is_answered_before_the_login() {
-    let scene = Scene::new(&[("connection.failed.authentication.delay.ms", "0")]);
-    assert!(!scene.connect(plain()).await.is_served().await);
-    let mut client = scene.connect(plain()).await;
+    let fixture = Fixture::new(&[("connection.failed.authentication.delay.ms", "0")]);
+    assert!(!fixture.connect(plain()).await.is_served().await);
+    let mut client = fixture.connect(plain()).await;
     client.choose("PLAIN").await;
     assert!(!client.is_served().await, "authentication is incomplete");
     for garbage in [&b""[..], b"\0", b"\x60\x82garbage", &[0xff; 300]] {
-        let mut client = scene.connect(plain()).await;
+        let mut client = fixture.connect(plain()).await;
         client.send(garbage).await;
         assert_eq!(client.receive().await, None, "{garbage:?}");
     }
-    let mut client = scene.connect(plain()).await;
+    let mut client = fixture.connect(plain()).await;
     AsyncWriteExt::write_all(&mut client.0, &i32::MAX.to_be_bytes()).await.unwrap();
     assert_eq!(client.receive().await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_clients_send_their_tokens_bare() {
-    let scene = Scene::new(&[]);
+async fn handshake_v0_uses_raw_sasl_frames() {
+    let fixture = Fixture::new(&[]);
     for (password, is_right) in [(&b"\0alice\0secret"[..], true), (b"\0alice\0guess", false)] {
-        let mut client = scene.connect(plain()).await;
+        let mut client = fixture.connect(plain()).await;
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
         assert_eq!(client.ask(0, &request).await.unwrap().error_code, 0);
         client.send(password).await;
@@ -206,8 +206,8 @@ async fn old_clients_send_their_tokens_bare() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_ends_unless_its_client_logs_in_again() {
-    let scene = Scene::new(&[("connections.max.reauth.ms", "3600000")]);
-    let mut client = scene.connect(plain()).await;
+    let fixture = Fixture::new(&[("connections.max.reauth.ms", "3600000")]);
+    let mut client = fixture.connect(plain()).await;
     client.choose("PLAIN").await;
     assert_eq!(client.prove(b"\0alice\0secret").await.session_lifetime_ms, 3_600_000);
     let mut begun = Instant::now();
@@ -231,36 +231,36 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
     assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
 
     let short = json!({"type": "plain", "allowPlainText": true, "maxSecondsWithoutReauthentication": 1});
-    let mut client = scene.connect(short).await;
+    let mut client = fixture.connect(short).await;
     client.choose("PLAIN").await;
     assert_eq!(client.prove(b"\0alice\0secret").await.session_lifetime_ms, 1000);
     while client.is_served().await {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(scene.broker.node.metrics.expired_connections.get(), 1);
+    assert_eq!(fixture.broker.node.metrics.expired_connections.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_have_little_time_and_few_places() {
-    let scene = Scene::new(&[("milena.login.timeout.ms", "50")]);
-    let mut client = scene.connect(plain()).await;
+async fn unauthenticated_connections_are_limited_in_time_and_number() {
+    let fixture = Fixture::new(&[("milena.login.timeout.ms", "50")]);
+    let mut client = fixture.connect(plain()).await;
     assert_eq!(client.receive().await, None);
 
-    let scene = Scene::new(&[("milena.login.max.connections", "1")]);
-    let mut first = scene.connect(plain()).await;
+    let fixture = Fixture::new(&[("milena.login.max.connections", "1")]);
+    let mut first = fixture.connect(plain()).await;
     assert!(first.ask(3, &versions()).await.is_some());
-    let mut second = scene.connect(plain()).await;
+    let mut second = fixture.connect(plain()).await;
     assert_eq!(first.receive().await, None, "evicted by a newer connection");
     second.choose("PLAIN").await;
     assert_eq!(second.prove(b"\0alice\0secret").await.error_code, 0);
-    let _third = scene.connect(plain()).await;
+    let _third = fixture.connect(plain()).await;
     assert!(second.is_served().await, "authenticated connections are not evicted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_authentication_nothing_changes() {
-    let scene = Scene::new(&[]);
-    let mut client = scene.connect(Value::Null).await;
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect(Value::Null).await;
     assert!(client.is_served().await);
     assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
     assert!(client.is_served().await);

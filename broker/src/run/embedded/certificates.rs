@@ -138,14 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_in_the_place_of_its_file_is_not_shown() {
+    fn inline_key_is_not_echoed_in_error() {
         let error =
             read(Path::new("-----BEGIN PRIVATE KEY----- s3cret -----END PRIVATE KEY-----")).unwrap_err();
         assert!(error.contains("PEM") && !error.contains("s3cret"), "{error}");
     }
 
     #[test]
-    fn an_authority_is_made_once_and_its_key_is_nobody_elses() {
+    fn ca_is_generated_once_with_private_key_file() {
         let dir = tempfile::tempdir().unwrap();
         let cli = Cli::parse_from(["milena-broker", "--tls", "--data-dir", dir.path().to_str().unwrap()]);
         let made = || {

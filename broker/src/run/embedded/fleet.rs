@@ -24,12 +24,12 @@ use crate::{
     disks::generation,
     process::BrokerProcess,
     reports,
-    run::{Running, announce_schemas, control::Order},
+    run::{Running, announce_schemas, control::ControlCommand},
     zookeeper::Serving,
 };
 
 /// Maximum time for a stopped broker to release its directory locks.
-const LETS_GO: Duration = Duration::from_secs(5);
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All brokers of this process.
 pub struct Fleet {
@@ -99,11 +99,11 @@ impl Fleet {
     }
 
     /// Executes a command, and returns the state of all brokers.
-    pub async fn carry_out(&mut self, order: Order) -> Result<String, String> {
+    pub async fn execute(&mut self, order: ControlCommand) -> Result<String, String> {
         match order {
-            Order::Stop(id) => self.stop(id).await,
-            Order::Start(id) => self.start(id).await,
-            Order::List => Ok(()),
+            ControlCommand::Stop(id) => self.stop(id).await,
+            ControlCommand::Start(id) => self.start(id).await,
+            ControlCommand::List => Ok(()),
         }?;
         self.show();
         let line = |id: &i32, is: &str| format!("broker {id} {is}");
@@ -182,7 +182,9 @@ impl Fleet {
         let begun = Instant::now();
         loop {
             match open_dirs(paths, id, Some(self.embedded.cluster_id().to_string())) {
-                Err(_) if begun.elapsed() < LETS_GO => tokio::time::sleep(Duration::from_millis(20)).await,
+                Err(_) if begun.elapsed() < UNLOCK_TIMEOUT => {
+                    tokio::time::sleep(Duration::from_millis(20)).await
+                }
                 opened => return opened,
             }
         }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_have_ids_in_a_row_or_each_its_own() {
+    fn broker_ids_are_consecutive_or_listed() {
         assert_eq!(ids("4", None, 3), Ok(vec![4, 5, 6]));
         assert_eq!(ids("5, 0,101", None, 3), Ok(vec![5, 0, 101]));
         assert_eq!(ids("5,0", Some(7), 2), Ok(vec![7, 0]));

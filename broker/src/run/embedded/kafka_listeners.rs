@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kafka_says_is_understood() {
+    fn parses_kafka_listener_configs() {
         let settings = [
             "listeners=SSL://localhost:19093,PLAINTEXT://localhost:19092",
             "advertised.listeners=SSL://kafka.example.com:443",
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn names_may_differ_from_what_they_speak() {
+    fn protocol_map_sets_security_protocol() {
         let map = "listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:SSL";
         let (taken, _) = take(&["listeners=INSIDE://:9092,OUTSIDE://:9094", map]).unwrap();
         assert_eq!(taken.listeners.iter().map(|listener| listener.tls).collect::<Vec<_>>(), [false, true]);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_says_what_can() {
+    fn errors_list_allowed_values() {
         let says = |settings: &[&str], words: &str| {
             let error = take(settings).unwrap_err();
             assert!(error.contains(words), "{error}");

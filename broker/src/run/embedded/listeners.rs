@@ -23,7 +23,7 @@ use super::{certificates::Certificates, kafka_listeners::KafkaListeners};
 use crate::cli::Cli;
 
 /// Interval for reloading certificate files.
-const LOOK: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Secret data by name and key.
 pub type Secrets = BTreeMap<String, BTreeMap<String, Vec<u8>>>;
@@ -133,7 +133,7 @@ impl Listeners {
         tokio::spawn(async move {
             let mut told = None;
             loop {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(RELOAD_INTERVAL).await;
                 match self.documents() {
                     Ok(now) if now == served && told.is_none() => {}
                     Ok(now) => {

@@ -24,13 +24,13 @@ use crate::reports::mirror_reports;
 
 /// File polling interval. A file is read only after it was unchanged for one interval, in case an editor is
 /// still writing.
-const FILE_LOOK: Duration = Duration::from_millis(100);
+const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// File polling interval while no file contains a mirror.
-const IDLE_FILE_LOOK: Duration = Duration::from_secs(1);
+const IDLE_FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that a mirror must be absent from the files before it is deleted.
 const DELETION_DELAY: Duration = Duration::from_secs(2);
 /// Maximum interval between reports, which are cheap within one process.
-const LONGEST_LOOK: Duration = Duration::from_millis(500);
+const MAX_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Starts the mirror tasks. Dropping the returned set stops them.
 pub fn start(embedded: &Arc<Embedded>, brokers: Arc<Probes>, files: Vec<AppliedFile>) -> JoinSet<()> {
@@ -48,10 +48,10 @@ async fn take_steps(embedded: Arc<Embedded>, brokers: Arc<Probes>) {
             brokers.running().iter().map(|broker| (broker.node.id, mirror_reports(broker))).collect();
         let next = embedded.step_mirrors(&reports).unwrap_or_else(|error| {
             warn!(%error, "cannot update mirrors; retrying");
-            Some(LONGEST_LOOK)
+            Some(MAX_REPORT_INTERVAL)
         });
         match next {
-            Some(next) => drop(timeout(next.min(LONGEST_LOOK), embedded.until_mirrors_change()).await),
+            Some(next) => drop(timeout(next.min(MAX_REPORT_INTERVAL), embedded.until_mirrors_change()).await),
             None => embedded.until_mirrors_change().await,
         }
     }
@@ -125,7 +125,7 @@ fn mirror_names(files: &[AppliedFile]) -> BTreeSet<String> {
 async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
     let (mut applied, mut changed) = (mirror_names(&files), Instant::now());
     loop {
-        sleep(if applied.is_empty() { IDLE_FILE_LOOK } else { FILE_LOOK }).await;
+        sleep(if applied.is_empty() { IDLE_FILE_POLL_INTERVAL } else { FILE_POLL_INTERVAL }).await;
         if files.iter_mut().map(AppliedFile::refresh).filter(|is_new| *is_new).count() > 0 {
             changed = Instant::now();
             let manifests: Vec<Manifest> = files.iter().flat_map(|file| file.followed.clone()).collect();
@@ -138,7 +138,7 @@ async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
             let stay = mirror_names(&files);
             for name in applied.difference(&stay) {
                 match embedded.delete_mirror(name) {
-                    Ok(()) => super::tell(&format!("kafkamirror/{name} deleted")),
+                    Ok(()) => super::print_line(&format!("kafkamirror/{name} deleted")),
                     Err(error) => warn!(mirror = name, %error, "cannot delete the mirror"),
                 }
             }

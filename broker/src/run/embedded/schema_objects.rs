@@ -39,7 +39,7 @@ pub async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(),
                 Some(Outcome::Registered { version, is_new, .. }) => {
                     if is_new {
                         let done = if version == 1 { "created" } else { "configured" };
-                        super::tell(&format!("kafkaschema/{name} {done}"));
+                        super::print_line(&format!("kafkaschema/{name} {done}"));
                     }
                     break;
                 }

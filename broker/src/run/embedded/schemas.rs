@@ -32,7 +32,7 @@ pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Op
 }
 
 /// Returns the banner line with the registry's URL.
-pub fn tell(cli: &Cli, embedded: &Embedded, first: i32) -> String {
+pub fn banner_line(cli: &Cli, embedded: &Embedded, first: i32) -> String {
     let Some(address) = cli.schemas_listen else {
         return format!(
             "No schema registry: port {SCHEMAS_PORT} is in use (choose another with --schemas-listen)\n"

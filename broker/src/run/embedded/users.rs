@@ -63,7 +63,7 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
 /// The configuration in `authorizer.class.name` and `super.users`.
 pub enum Authorizer {
     /// Not set: authorization is unchanged.
-    Unsaid,
+    Unset,
     /// The class is empty.
     Off,
     /// ACLs are enforced.
@@ -76,7 +76,7 @@ impl Authorizer {
     /// # Errors
     /// The class is not one of Kafka's built-in authorizers.
     pub fn take_from(cli: &mut Cli) -> Result<Authorizer, String> {
-        let Some(class) = cli.take_setting("authorizer.class.name") else { return Ok(Authorizer::Unsaid) };
+        let Some(class) = cli.take_setting("authorizer.class.name") else { return Ok(Authorizer::Unset) };
         let principals = cli.take_setting("super.users").unwrap_or_default();
         if class.is_empty() {
             return Ok(Authorizer::Off);
@@ -99,9 +99,9 @@ impl Authorizer {
     ///
     /// # Errors
     /// An authorizer is configured but the user's KafkaCluster has no authorization, or the write failed.
-    pub fn put_in_force(self, embedded: &Embedded, has_cluster: bool) -> Result<(), String> {
+    pub fn apply(self, embedded: &Embedded, has_cluster: bool) -> Result<(), String> {
         let wanted = match self {
-            Authorizer::Unsaid => return Ok(()),
+            Authorizer::Unset => return Ok(()),
             Authorizer::Off => None,
             Authorizer::On(authorization) => Some(authorization),
         };

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_two_counts_and_a_lone_backslash_ends_nothing() {
+    fn last_duplicate_wins_and_trailing_backslash_is_ignored() {
         assert_eq!(parse("a=1\na=2\\")["a"].as_str(), "2");
         assert!(parse("").is_empty());
     }

@@ -20,14 +20,14 @@ enum Stage {
     #[default]
     Begun,
     Behind {
-        got: Got,
+        got: Backlog,
         since: Instant,
     },
     Done,
 }
 
 /// Number of out-of-sync partitions, and their size in bytes.
-type Got = (usize, i64);
+type Backlog = (usize, i64);
 
 impl CatchUp {
     /// Returns the number of out-of-sync partitions during catch-up. After the broker has caught up once,
@@ -46,7 +46,7 @@ impl CatchUp {
 }
 
 impl Stage {
-    fn next(self, now_got: Got, now: Instant) -> Stage {
+    fn next(self, now_got: Backlog, now: Instant) -> Stage {
         match self {
             _ if now_got.0 == 0 => Stage::Done,
             Stage::Behind { got, since } if got == now_got => {
@@ -67,7 +67,7 @@ impl Stage {
 
 /// Counts the partitions with a live leader elsewhere whose ISR lacks this broker. Replicas being added are
 /// ignored.
-fn behind(node: &Node) -> Got {
+fn behind(node: &Node) -> Backlog {
     let view = node.view();
     let lacks = |partition: &&std::sync::Arc<Partition>| {
         let state = partition.state();
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_waited_for_as_long_as_it_gets_further() {
+    fn stays_unready_while_catch_up_progresses() {
         let begun = Instant::now();
         let after = |stage: Stage, got, seconds| stage.next(got, begun + Duration::from_secs(seconds));
         let is_done = |stage: &Stage| matches!(stage, Stage::Done);

@@ -10,8 +10,8 @@ use milena_admin::{Record, Span, schemas::Decoder};
 
 use super::MAX_READINGS;
 use crate::{
-    answer::{self, Answer, Refusal},
-    call::Call,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
     sessions::Session,
 };
 
@@ -21,11 +21,11 @@ const MAX_EXPORT_BYTES: usize = 64 << 20;
 const MAX_EXPORT_RECORDS: usize = 500;
 
 /// Answers `/api/export`: the records at `places`, such as `0:17.3:5`, in that order.
-pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answer {
+pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -> ApiResult {
     let most = memory_bytes.min(MAX_EXPORT_BYTES);
     let spans: Option<Vec<Span>> = call.need("places")?.split('.').map(span_of).collect();
     let spans = spans.filter(|spans| spans.len() <= MAX_EXPORT_RECORDS).ok_or_else(|| {
-        Refusal::wrong(format!(
+        ApiError::bad_request(format!(
             "places must be at most {MAX_EXPORT_RECORDS} PARTITION:OFFSET pairs, separated by dots"
         ))
     })?;
@@ -50,12 +50,12 @@ pub async fn export(session: &Session, call: &Call, memory_bytes: usize) -> Answ
     }
     if bytes > most {
         let text = format!("the export exceeds {} MiB; use `milena consume -o json` instead", most >> 20);
-        return Err(Refusal::wrong(text));
+        return Err(ApiError::bad_request(text));
     }
     let mut body = Vec::with_capacity(bytes + spans.len());
     for Span { partition, from, .. } in spans {
         let gone = || {
-            Refusal::new(
+            ApiError::new(
                 StatusCode::NOT_FOUND,
                 format!("offset {from} of partition {partition} no longer exists; reload the list"),
             )

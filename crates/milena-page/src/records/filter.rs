@@ -4,7 +4,7 @@ use bytes::Bytes;
 use milena_admin::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::answer::Refusal;
+use crate::answer::ApiError;
 
 /// Maximum size of a compiled search text in bytes, which is enough for thousands of characters.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
@@ -18,7 +18,7 @@ pub struct Filter {
 
 impl Filter {
     /// Creates a filter on the key, the value, and the name or value of any header.
-    pub fn new(key: Option<&str>, value: Option<&str>, header: Option<&str>) -> Result<Filter, Refusal> {
+    pub fn new(key: Option<&str>, value: Option<&str>, header: Option<&str>) -> Result<Filter, ApiError> {
         Ok(Filter { key: literal(key)?, value: literal(value)?, header: literal(header)? })
     }
 
@@ -37,11 +37,11 @@ impl Filter {
     }
 }
 
-fn literal(text: Option<&str>) -> Result<Option<Regex>, Refusal> {
+fn literal(text: Option<&str>) -> Result<Option<Regex>, ApiError> {
     let literal = |text| {
         RegexBuilder::new(&regex::escape(text)).case_insensitive(true).size_limit(MAX_PATTERN_BYTES).build()
     };
-    text.map(literal).transpose().map_err(|_| Refusal::wrong("the search text is too long"))
+    text.map(literal).transpose().map_err(|_| ApiError::bad_request("the search text is too long"))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, str::FromStr};
 
 use milena_admin::Span;
 
-use crate::answer::Refusal;
+use crate::answer::ApiError;
 
 /// Maximum number of offsets per step, across all partitions.
 const MAX_OFFSETS_PER_STEP: usize = 10_000;
@@ -13,14 +13,14 @@ const MAX_OFFSETS_PER_STEP: usize = 10_000;
 /// A scan backward from the newest records, or forward from a position.
 pub struct Walk<R> {
     backwards: bool,
-    ways: Vec<Way>,
+    ways: Vec<PartitionCursor>,
     found: Vec<Found<R>>,
     /// Number of offsets to read per partition and step.
     stride: i64,
 }
 
 /// Progress of the scan in one partition.
-pub struct Way {
+pub struct PartitionCursor {
     partition: i32,
     /// Start offset of the scan.
     begin: i64,
@@ -41,16 +41,16 @@ pub struct Found<R> {
     pub what: R,
 }
 
-impl Way {
+impl PartitionCursor {
     /// Starts at `next` and scans toward `bound`.
-    pub fn new(partition: i32, next: i64, bound: i64) -> Way {
-        Way { partition, begin: next, next, bound, time: None }
+    pub fn new(partition: i32, next: i64, bound: i64) -> PartitionCursor {
+        PartitionCursor { partition, begin: next, next, bound, time: None }
     }
 }
 
 impl<R> Walk<R> {
     /// Creates a scan. `ways` must be sorted by partition.
-    pub fn new(backwards: bool, ways: Vec<Way>) -> Walk<R> {
+    pub fn new(backwards: bool, ways: Vec<PartitionCursor>) -> Walk<R> {
         Walk { backwards, ways, found: Vec::new(), stride: 0 }
     }
 
@@ -65,7 +65,7 @@ impl<R> Walk<R> {
         self.stride = if self.stride == 0 { share(wanted) } else { self.stride.saturating_mul(4) }
             .clamp(1, share(MAX_OFFSETS_PER_STEP));
         let (backwards, stride) = (self.backwards, self.stride);
-        let is_open = |way: &&mut Way| {
+        let is_open = |way: &&mut PartitionCursor| {
             let is_near = |time, last| if backwards { time > last } else { time < last };
             let matters = match (way.time, last) {
                 (Some(time), Some(last)) => is_near(time, last),
@@ -89,7 +89,7 @@ impl<R> Walk<R> {
     }
 
     /// Returns the page, and a cursor past its records and past all scanned records that did not match.
-    pub fn end(mut self, wanted: usize, mut past: Past) -> (Vec<Found<R>>, Option<Past>) {
+    pub fn end(mut self, wanted: usize, mut past: PageCursor) -> (Vec<Found<R>>, Option<PageCursor>) {
         self.sort();
         let left = self.found.split_off(wanted.min(self.found.len()));
         let mut more = false;
@@ -138,7 +138,7 @@ impl<R> Walk<R> {
     }
 }
 
-impl Way {
+impl PartitionCursor {
     fn step(&mut self, backwards: bool, stride: i64) -> Span {
         let before = self.next;
         if backwards {
@@ -153,16 +153,16 @@ impl Way {
 
 /// Next offset per partition, encoded in the URL as `0:17.3:5`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past(BTreeMap<i32, i64>);
+pub struct PageCursor(BTreeMap<i32, i64>);
 
-impl Past {
+impl PageCursor {
     /// Returns the next offset of a partition.
     pub fn of(&self, partition: i32) -> Option<i64> {
         self.0.get(&partition).copied()
     }
 }
 
-impl fmt::Display for Past {
+impl fmt::Display for PageCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (partition, offset)) in self.0.iter().enumerate() {
             write!(f, "{}{partition}:{offset}", if index == 0 { "" } else { "." })?;
@@ -171,18 +171,18 @@ impl fmt::Display for Past {
     }
 }
 
-impl FromStr for Past {
-    type Err = Refusal;
+impl FromStr for PageCursor {
+    type Err = ApiError;
 
-    fn from_str(text: &str) -> Result<Past, Refusal> {
+    fn from_str(text: &str) -> Result<PageCursor, ApiError> {
         let place = |part: &str| {
             let (partition, offset) = part.split_once(':')?;
             Some((partition.parse().ok()?, offset.parse().ok()?))
         };
         let places: Option<_> = text.split('.').filter(|part| !part.is_empty()).map(place).collect();
         places
-            .map(Past)
-            .ok_or_else(|| Refusal::wrong("past must be PARTITION:OFFSET pairs, separated by dots"))
+            .map(PageCursor)
+            .ok_or_else(|| ApiError::bad_request("past must be PARTITION:OFFSET pairs, separated by dots"))
     }
 }
 
@@ -202,12 +202,12 @@ mod tests {
         wanted: usize,
         takes: impl Fn(i64) -> bool,
     ) -> Vec<(i64, i32, i64)> {
-        let (mut all, mut past) = (Vec::new(), Past::default());
+        let (mut all, mut past) = (Vec::new(), PageCursor::default());
         loop {
             let ways = logs.iter().zip(0..).map(|(log, partition)| {
                 let end = i64::try_from(log.len()).unwrap();
                 let (begin, bound) = if backwards { (end, 0) } else { (0, end) };
-                Way::new(partition, past.of(partition).unwrap_or(begin), bound)
+                PartitionCursor::new(partition, past.of(partition).unwrap_or(begin), bound)
             });
             let mut walk = Walk::new(backwards, ways.collect());
             loop {
@@ -283,8 +283,8 @@ mod tests {
         }
 
         #[test]
-        fn no_text_is_too_much(text in "[0-9:.a-]{0,20}") {
-            let _ = text.parse::<Past>();
+        fn cursor_parsing_never_panics(text in "[0-9:.a-]{0,20}") {
+            let _ = text.parse::<PageCursor>();
         }
     }
 }

@@ -26,7 +26,7 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(20);
 const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Security configuration derived from one version of the Kafka listeners.
-pub struct Door {
+pub struct Security {
     /// The listeners that it was derived from.
     served: Option<Arc<ServedListeners>>,
     listeners: Vec<ServedListener>,
@@ -35,31 +35,32 @@ pub struct Door {
 
 /// Caches the current configuration, and rebuilds it when the listeners change.
 #[derive(Default)]
-pub struct Doors(Mutex<Option<Arc<Door>>>);
+pub struct SecurityCache(Mutex<Option<Arc<Security>>>);
 
-impl Doors {
-    pub fn current(&self, node: &Node) -> Arc<Door> {
+impl SecurityCache {
+    pub fn current(&self, node: &Node) -> Arc<Security> {
         let served = node.control.listeners(node.id).borrow().served.clone();
         let address = |served: &Option<Arc<ServedListeners>>| served.as_ref().map(Arc::as_ptr);
         let mut known = self.0.lock();
-        match known.as_ref().filter(|door| address(&door.served) == address(&served)) {
-            Some(door) => door.clone(),
-            None => known.insert(Arc::new(Door::new(node, served))).clone(),
+        match known.as_ref().filter(|security| address(&security.served) == address(&served)) {
+            Some(security) => security.clone(),
+            None => known.insert(Arc::new(Security::new(node, served))).clone(),
         }
     }
 }
 
-impl Door {
-    fn new(node: &Node, served: Option<Arc<ServedListeners>>) -> Door {
+impl Security {
+    fn new(node: &Node, served: Option<Arc<ServedListeners>>) -> Security {
         let mut listeners =
             served.as_ref().map_or_else(|| vec![ListenerState::plain(0)], |it| it.listeners.clone());
         listeners.retain(|listener| crate::schemas::port(node, &listener.name).is_some());
-        let mut door = Door { served, listeners, tls: None };
-        let clients =
-            door.certifying().and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
-        let shown = door.listeners.iter().find_map(|listener| listener.tls.as_ref());
+        let mut security = Security { served, listeners, tls: None };
+        let clients = security
+            .mtls_listener()
+            .and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
+        let shown = security.listeners.iter().find_map(|listener| listener.tls.as_ref());
         // The control plane has already validated the certificates.
-        door.tls = shown.and_then(|tls| {
+        security.tls = shown.and_then(|tls| {
             server_config_with_optional_client_auth(
                 tls.certificate.as_bytes(),
                 tls.key.as_bytes(),
@@ -67,12 +68,12 @@ impl Door {
             )
             .ok()
         });
-        door
+        security
     }
 
     /// Returns the first mTLS listener. Only one is used, because one listener's principal mapping rules must
     /// not apply to certificates from another listener's CAs.
-    fn certifying(&self) -> Option<&ServedListener> {
+    fn mtls_listener(&self) -> Option<&ServedListener> {
         let takes = |it: &&ServedListener| {
             it.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls)
         };
@@ -96,70 +97,79 @@ impl Door {
 }
 
 /// A connected client.
-pub struct Visitor {
+pub struct RegistryClient {
     peer: Arc<Peer>,
     is_encrypted: bool,
     /// The configuration at the time of the handshake.
-    entered_by: Arc<Door>,
-    login: Mutex<Option<Login>>,
+    at_handshake: Arc<Security>,
+    login: Mutex<Option<CachedAuthentication>>,
 }
 
 /// A cached authentication, valid while the header, the listeners and the users are unchanged.
-struct Login {
+struct CachedAuthentication {
     authorization: Option<Vec<u8>>,
-    door: Arc<Door>,
+    security: Arc<Security>,
     users: Arc<Users>,
     until: Instant,
     requester: Arc<Requester>,
 }
 
-impl Visitor {
-    pub fn new(connection: &Connection, entered_by: Arc<Door>) -> Visitor {
+impl RegistryClient {
+    pub fn new(connection: &Connection, at_handshake: Arc<Security>) -> RegistryClient {
         let (peer, is_encrypted) = (connection.peer().clone(), connection.is_encrypted());
-        Visitor { peer, is_encrypted, entered_by, login: Mutex::default() }
+        RegistryClient { peer, is_encrypted, at_handshake, login: Mutex::default() }
     }
 
     /// Authenticates a request with the given `Authorization` header.
     pub async fn log_in(
         &self,
         broker: &Broker,
-        door: Arc<Door>,
+        security: Arc<Security>,
         authorization: Option<&[u8]>,
     ) -> Result<Arc<Requester>, Denied> {
         let users = broker.node.view().image.users.clone();
-        let holds = |login: &&Login| {
+        let holds = |login: &&CachedAuthentication| {
             login.authorization.as_deref() == authorization
-                && Arc::ptr_eq(&login.door, &door)
+                && Arc::ptr_eq(&login.security, &security)
                 && Arc::ptr_eq(&login.users, &users)
                 && Instant::now() < login.until
         };
         if let Some(login) = self.login.lock().as_ref().filter(holds) {
             return Ok(login.requester.clone());
         }
-        let (requester, lifetime) = Box::pin(self.check(broker, &door, authorization)).await?;
+        let (requester, lifetime) = Box::pin(self.check(broker, &security, authorization)).await?;
         let (authorization, until) = (authorization.map(<[u8]>::to_vec), Instant::now() + lifetime);
-        *self.login.lock() = Some(Login { authorization, door, users, until, requester: requester.clone() });
+        *self.login.lock() = Some(CachedAuthentication {
+            authorization,
+            security,
+            users,
+            until,
+            requester: requester.clone(),
+        });
         Ok(requester)
     }
 
     async fn check(
         &self,
         broker: &Broker,
-        door: &Door,
+        security: &Security,
         authorization: Option<&[u8]>,
     ) -> Result<(Arc<Requester>, Duration), Denied> {
         let peer = &*self.peer;
         let listeners: Vec<_> =
-            door.listeners.iter().filter(|it| self.is_encrypted || it.tls.is_none()).collect();
+            security.listeners.iter().filter(|it| self.is_encrypted || it.tls.is_none()).collect();
         if listeners.is_empty() {
-            let why =
-                if door.listeners.is_empty() { "the registry's listener is not served" } else { "use https" };
+            let why = if security.listeners.is_empty() {
+                "the registry's listener is not served"
+            } else {
+                "use https"
+            };
             return Err(Denied::openly(why));
         }
         let has_certificate = peer.certificates.get().is_some_and(|chain| !chain.is_empty());
-        let checked_by = self.entered_by.certifying().map(|listener| &listener.authentication);
+        let checked_by = self.at_handshake.mtls_listener().map(|listener| &listener.authentication);
         let certified_by =
-            door.certifying().filter(|now| has_certificate && checked_by == Some(&now.authentication));
+            security.mtls_listener().filter(|now| has_certificate && checked_by == Some(&now.authentication));
         let is_private =
             self.is_encrypted || peer.remote.ip().is_loopback() || peer.remote.ip() == peer.local.ip();
         let mechanism = if authorization.is_none() && has_certificate { "TLS" } else { "HTTP" };

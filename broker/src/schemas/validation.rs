@@ -17,11 +17,11 @@ use super::Schemas;
 /// this long.
 const TRUST_MS: i64 = 1000;
 /// Maximum time that a producer waits for a refresh.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum decompressed size of a batch in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 100 << 20;
 /// Maximum number of lookups cached per batch.
-const REMEMBERED: usize = 64;
+const MAX_CACHED_LOOKUPS: usize = 64;
 
 /// Freshness of the registry snapshot for a Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Schemas {
     pub async fn refresh_for_producer(&self) -> Freshness {
         // Extend the trust first, so that other producers do not also wait for a slow leader.
         self.node.schemas.trusted_until_ms.store(steady_ms() + TRUST_MS, Ordering::Relaxed);
-        match timeout(LOOK_TIMEOUT, self.catch_up()).await {
+        match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,
             _ => Freshness::Old,
         }
@@ -82,7 +82,7 @@ pub fn check_records(
                 let registry = snapshot.as_ref().map(|snapshot| &snapshot.registry);
                 let is_known =
                     registry.is_some_and(|it| it.knows(id, &replica.topic, part, convert(strategy)));
-                verdicts.truncate(REMEMBERED);
+                verdicts.truncate(MAX_CACHED_LOOKUPS);
                 verdicts.push((is_key, id, is_known));
                 is_known
             });

@@ -10,7 +10,7 @@ use super::open::Opening;
 
 /// Clears `dir` of each replica whose path collides with the log of a topic for which `is_in_use` is true.
 /// Colliding logs of other topics are set aside, as for an exact name match.
-pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
+pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {
         return;
@@ -18,7 +18,7 @@ pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn
     // If neither topic has a log yet, sorting makes all brokers pick the same one.
     openings.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));
     let wanted: Vec<TopicPartition> = openings.iter().map(Opening::partition).collect();
-    let mut places = match taken_places(dirs, &wanted, is_in_use) {
+    let mut places = match occupied_paths(dirs, &wanted, is_in_use) {
         Ok(places) => places,
         Err(error) => {
             error!(%error, "cannot scan the log directories; will retry");
@@ -26,7 +26,7 @@ pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn
         }
     };
     for (opening, tp) in openings.iter_mut().zip(wanted).filter(|(opening, _)| ignores_case(opening)) {
-        let holders = places.entry(place_of(&tp)).or_insert_with(|| vec![tp.clone()]);
+        let holders = places.entry(folded_path(&tp)).or_insert_with(|| vec![tp.clone()]);
         if let Some(holder) = holders.first().filter(|_| !holders.contains(&tp)) {
             error!(
                 partition = %tp, other = %holder,
@@ -37,22 +37,22 @@ pub fn refuse_twins(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn
     }
 }
 
-fn place_of(tp: &TopicPartition) -> String {
+fn folded_path(tp: &TopicPartition) -> String {
     tp.to_string().to_ascii_lowercase()
 }
 
 /// Returns the logs of topics in use that occupy the paths of `wanted`, and sets the others aside.
-fn taken_places(
+fn occupied_paths(
     dirs: &LogDirs,
     wanted: &[TopicPartition],
     is_in_use: impl Fn(&str) -> bool,
 ) -> Result<HashMap<String, Vec<TopicPartition>>, StorageError> {
-    let wanted: HashSet<String> = wanted.iter().map(place_of).collect();
+    let wanted: HashSet<String> = wanted.iter().map(folded_path).collect();
     let mut places: HashMap<String, Vec<TopicPartition>> = HashMap::new();
     for dir in dirs.in_service().filter(|dir| dir.ignores_case()) {
-        for tp in dir.partition_names()?.into_iter().filter(|tp| wanted.contains(&place_of(tp))) {
+        for tp in dir.partition_names()?.into_iter().filter(|tp| wanted.contains(&folded_path(tp))) {
             if is_in_use(tp.topic()) {
-                places.entry(place_of(&tp)).or_default().push(tp);
+                places.entry(folded_path(&tp)).or_default().push(tp);
             } else {
                 dir.set_aside(&tp)?;
             }

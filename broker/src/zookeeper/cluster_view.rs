@@ -10,7 +10,7 @@ use milena_zookeeper as zookeeper;
 use zookeeper::{Client, Cluster, Config, Endpoint, Partition};
 
 /// A metadata image and the brokers' advertised addresses.
-pub struct Picture {
+pub struct ClusterView {
     /// The metadata image.
     pub image: Arc<ClusterImage>,
     /// How broker addresses are advertised.
@@ -19,7 +19,7 @@ pub struct Picture {
     pub control: Arc<dyn ControlPlane>,
 }
 
-impl Cluster for Picture {
+impl Cluster for ClusterView {
     fn id(&self) -> String {
         self.image.cluster_id.to_string()
     }
@@ -121,14 +121,14 @@ mod tests {
     use crate::{testing, testing::broker_info};
 
     /// Returns broker 1's endpoints for a client, as `PROTOCOL://HOST:PORT`.
-    fn told(picture: &Picture, remote: &str) -> Vec<String> {
+    fn told(picture: &ClusterView, remote: &str) -> Vec<String> {
         let client = Client { remote: remote.parse().unwrap(), local: "127.0.0.1:2181".parse().unwrap() };
         let broker = picture.broker(1, &client).unwrap();
         broker.endpoints.iter().map(|one| format!("{}://{}:{}", one.protocol, one.host, one.port)).collect()
     }
 
     #[test]
-    fn clients_are_led_to_kafka_and_not_to_zookeeper() {
+    fn advertises_kafka_listeners() {
         let folder = tempfile::tempdir().unwrap();
         let control = testing::cluster(folder.path());
         let host = Some(Arc::from("demo-broker-1.default.svc"));
@@ -136,7 +136,7 @@ mod tests {
         image.brokers.insert(1, BrokerInfo { host, ..broker_info(true) });
         image.brokers.insert(2, broker_info(false));
         let advertised = Advertised::ForwardedOnLoopback;
-        let picture = Picture { image: Arc::new(image), advertised, control: control.clone() };
+        let picture = ClusterView { image: Arc::new(image), advertised, control: control.clone() };
         assert_eq!(picture.brokers(), [1]);
         assert_eq!(told(&picture, "127.0.0.1:40000"), ["PLAINTEXT://localhost:9093"]);
         assert_eq!(told(&picture, "10.98.1.7:40000"), ["PLAINTEXT://demo-broker-1.default.svc:9092"]);

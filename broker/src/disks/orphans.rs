@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 /// Result of a scan for orphaned logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Leftovers {
+pub struct OrphanScan {
     /// Logs removed because their topic's deletion is recorded.
     pub deleted: usize,
     /// Logs removed because they were reassigned to other brokers.
@@ -22,7 +22,7 @@ pub struct Leftovers {
     /// Logs kept although no KafkaTopic matches them.
     pub unknown: usize,
     /// IDs of the topics that still have closed logs on disk.
-    pub lying: HashSet<Uuid>,
+    pub closed_topics: HashSet<Uuid>,
 }
 
 /// Scans the closed logs in all directories. `image` must be a complete metadata image from the control
@@ -30,14 +30,14 @@ pub struct Leftovers {
 ///
 /// # Errors
 /// A directory cannot be read, or a log cannot be removed.
-pub fn sort_out(
+pub fn scan(
     dirs: &LogDirs,
     me: i32,
     image: &ClusterImage,
     hosted: &Hosted,
-) -> Result<Leftovers, StorageError> {
-    let mut leftovers = Leftovers::default();
-    dirs.in_service().try_for_each(|dir| sort_out_one(dir, me, image, hosted, &mut leftovers))?;
+) -> Result<OrphanScan, StorageError> {
+    let mut leftovers = OrphanScan::default();
+    dirs.in_service().try_for_each(|dir| scan_dir(dir, me, image, hosted, &mut leftovers))?;
     Ok(leftovers)
 }
 
@@ -57,12 +57,12 @@ fn is_open(image: &ClusterImage, hosted: &Hosted) -> impl Fn(&TopicPartition) ->
     |tp| image.topic(tp.topic()).is_some_and(|topic| hosted.partition(topic.id, tp.partition()).is_some())
 }
 
-fn sort_out_one(
+fn scan_dir(
     dir: &LogDir,
     me: i32,
     image: &ClusterImage,
     hosted: &Hosted,
-    leftovers: &mut Leftovers,
+    leftovers: &mut OrphanScan,
 ) -> Result<(), StorageError> {
     for PartitionDir { topic_partition, topic_id, path } in dir.closed(is_open(image, hosted))? {
         let Some(id) = topic_id else { continue };
@@ -73,7 +73,7 @@ fn sort_out_one(
                 remove_later(Garbage::directory(path));
                 leftovers.deleted += 1;
             } else {
-                leftovers.lying.insert(id);
+                leftovers.closed_topics.insert(id);
             }
             continue;
         }
@@ -87,7 +87,7 @@ fn sort_out_one(
         // Future checkpoints will omit this log.
         dir.mark_unopened_soft_deleted(&topic_partition)?;
         if image.known.contains(&id) {
-            leftovers.lying.insert(id);
+            leftovers.closed_topics.insert(id);
             continue;
         }
         if image.deleted.contains(&id) {
@@ -101,7 +101,7 @@ fn sort_out_one(
                  with the annotation milena.dev/topic-id; to discard it, remove the directory"
             );
             leftovers.unknown += 1;
-            leftovers.lying.insert(id);
+            leftovers.closed_topics.insert(id);
         }
     }
     Ok(())
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_what_is_recorded_as_deleted_goes() {
+    async fn removes_only_deleted_or_reassigned_logs() {
         let folder = tempfile::tempdir().unwrap();
         let owner = Owner { cluster_id: None, node_id: 0 };
         let dirs = LogDirs::from(LogDir::open(folder.path(), owner).unwrap());
@@ -148,17 +148,17 @@ mod tests {
                 partitions,
             }));
         }
-        let lying = [ids[0], ids[2]].into();
+        let closed_topics = [ids[0], ids[2]].into();
         assert_eq!(
-            sort_out(&dirs, 0, &image, &Hosted::default()).unwrap(),
-            Leftovers { deleted: 1, moved: 1, unknown: 1, lying }
+            scan(&dirs, 0, &image, &Hosted::default()).unwrap(),
+            OrphanScan { deleted: 1, moved: 1, unknown: 1, closed_topics }
         );
         let left: Vec<_> = dir.partitions().unwrap().into_iter().filter_map(|dir| dir.topic_id).collect();
         assert!(left.len() == 2 && left.contains(&ids[0]) && left.contains(&ids[2]), "{left:?}");
     }
 
     #[tokio::test]
-    async fn what_was_set_aside_goes_once_its_deletion_is_recorded() {
+    async fn set_aside_log_is_removed_once_deletion_is_recorded() {
         let folder = tempfile::tempdir().unwrap();
         let owner = Owner { cluster_id: None, node_id: 0 };
         let dirs = LogDirs::from(LogDir::open(folder.path(), owner).unwrap());
@@ -168,13 +168,13 @@ mod tests {
         dir.set_aside(&tp).unwrap();
         let mut image = ClusterImage::default();
         image.known.insert(id);
-        let kept = Leftovers { lying: [id].into(), ..Leftovers::default() };
-        assert_eq!(sort_out(&dirs, 0, &image, &Hosted::default()).unwrap(), kept);
+        let kept = OrphanScan { closed_topics: [id].into(), ..OrphanScan::default() };
+        assert_eq!(scan(&dirs, 0, &image, &Hosted::default()).unwrap(), kept);
         image.known.remove(&id);
         image.deleted.insert(id);
         assert_eq!(
-            sort_out(&dirs, 0, &image, &Hosted::default()).unwrap(),
-            Leftovers { deleted: 1, ..Leftovers::default() }
+            scan(&dirs, 0, &image, &Hosted::default()).unwrap(),
+            OrphanScan { deleted: 1, ..OrphanScan::default() }
         );
     }
 }

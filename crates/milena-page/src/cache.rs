@@ -16,20 +16,20 @@ const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 const REFRESH_REST_FACTOR: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.
-pub struct Fresh<T>(Mutex<Option<CachedAnswer<T>>>);
+pub struct Cached<T>(Mutex<Option<CachedAnswer<T>>>);
 
 struct CachedAnswer<T> {
     told: Arc<T>,
     until: Instant,
 }
 
-impl<T> Default for Fresh<T> {
-    fn default() -> Fresh<T> {
-        Fresh(Mutex::new(None))
+impl<T> Default for Cached<T> {
+    fn default() -> Cached<T> {
+        Cached(Mutex::new(None))
     }
 }
 
-impl<T> Fresh<T> {
+impl<T> Cached<T> {
     /// Returns the cached value, and reloads it first if it has expired.
     pub async fn get<E, F: Future<Output = Result<T, E>>>(
         &self,

@@ -16,18 +16,18 @@ use tracing::{info, warn};
 /// File in the first data directory, with one `name=value` per line.
 const FILE: &str = "dynamic-settings";
 /// Delay between attempts.
-const FORMER_RATES_RETRY_DELAY: Duration = Duration::from_secs(5);
+const MIGRATION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The rates in the file. They apply until they are migrated.
 #[derive(Default)]
-pub struct FormerRates {
+pub struct LegacyThrottles {
     path: Option<PathBuf>,
     values: Values,
 }
 
-impl FormerRates {
+impl LegacyThrottles {
     /// Loads the rates from a data directory, if it has any.
-    pub fn load(dir: &Path) -> FormerRates {
+    pub fn load(dir: &Path) -> LegacyThrottles {
         let path = dir.join(FILE);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
@@ -35,7 +35,7 @@ impl FormerRates {
                 if error.kind() != io::ErrorKind::NotFound {
                     warn!(path = %path.display(), %error, "cannot read the throttle rates saved by an earlier release");
                 }
-                return FormerRates::default();
+                return LegacyThrottles::default();
             }
         };
         let known = |line: &str| {
@@ -44,7 +44,7 @@ impl FormerRates {
             Some((name.to_owned(), value.into()))
         };
         let (values, _) = Values::lenient(&text.lines().filter_map(known).collect::<Config>());
-        FormerRates { path: Some(path), values }
+        LegacyThrottles { path: Some(path), values }
     }
 
     /// Returns the rates.
@@ -67,7 +67,7 @@ impl FormerRates {
                     warn!(%error, "cannot migrate throttle rates from the data directory; retrying")
                 }
             }
-            sleep(FORMER_RATES_RETRY_DELAY).await;
+            sleep(MIGRATION_RETRY_DELAY).await;
         }
         if let Err(error) = fs::remove_file(path) {
             warn!(path = %path.display(), %error, "cannot remove the file; its throttle rates will apply again after a restart");
@@ -76,6 +76,6 @@ impl FormerRates {
             broker = node.id,
             "migrated throttle rates from the data directory to the cluster's configuration"
         );
-        *self = FormerRates::default();
+        *self = LegacyThrottles::default();
     }
 }

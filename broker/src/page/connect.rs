@@ -83,7 +83,7 @@ impl SameCluster {
         }
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-        let verifier = Arc::new(Known { certificates, provider: provider() });
+        let verifier = Arc::new(PinnedCertificates { certificates, provider: provider() });
         Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
     }
 
@@ -108,12 +108,12 @@ impl Dial for SameCluster {
 
 /// Accepts exactly these certificates, whatever their issuer, and still verifies the handshake signature.
 #[derive(Debug)]
-struct Known {
+struct PinnedCertificates {
     certificates: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Known {
+impl ServerCertVerifier for PinnedCertificates {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_log_in_where_their_credentials_are_taken() {
+    fn chooses_listener_that_accepts_credentials() {
         let listener = |name: &str, kind: Option<&str>| {
             let authentication = kind.map(|kind| {
                 serde_json::from_value::<ListenerAuthentication>(serde_json::json!({ "type": kind })).unwrap()

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use milena_control::embedded::Embedded;
 
-use crate::{cli::Cli, run::USUAL_PAGE};
+use crate::{cli::Cli, run::DEFAULT_CONSOLE_ADDRESS};
 
 /// Returns the banner line with the web console's URL. Released versions of `pytest-milena` and the Kafka
 /// image match on its wording.
-pub fn tell_page(address: Option<SocketAddr>) -> String {
+pub fn console_line(address: Option<SocketAddr>) -> String {
     match address {
         Some(address) if address.ip().is_loopback() => {
             format!("See how it is at http://localhost:{}\n", address.port())
@@ -16,7 +16,7 @@ pub fn tell_page(address: Option<SocketAddr>) -> String {
         Some(address) => format!("See how it is at http://{address}\n"),
         None => format!(
             "No web console: port {} is in use (choose another with --http-listen)\n",
-            USUAL_PAGE.port()
+            DEFAULT_CONSOLE_ADDRESS.port()
         ),
     }
 }

@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 /// Closes the replica of a soft-deleted topic, and keeps its log on disk.
-pub fn put_away(replica: &Partition, dir: &LogDir) {
+pub fn close_soft_deleted(replica: &Partition, dir: &LogDir) {
     let (high_watermark, cleaned_to) = (replica.high_watermark(), replica.cleaned_to().unwrap_or(0));
     let Some(mut log) = replica.take_log() else { return };
     let log_start_offset = log.log_start_offset();
@@ -51,7 +51,7 @@ pub fn closed(dir: &LogDir, hosted: &Hosted) -> Result<Vec<PartitionDir>, Storag
 ///
 /// # Errors
 /// A directory cannot be read or modified.
-pub fn give_places(
+pub fn relocate_by_topic_id(
     dirs: &LogDirs,
     hosted: &Hosted,
     wanted: &[(TopicPartition, Uuid)],
@@ -59,17 +59,17 @@ pub fn give_places(
     for (tp, _) in wanted {
         dirs.holding(tp).into_iter().try_for_each(|dir| dir.set_aside(tp).map(drop))?;
     }
-    let mut lying: HashMap<(Uuid, i32), (&Arc<LogDir>, PartitionDir)> = HashMap::new();
+    let mut closed_topics: HashMap<(Uuid, i32), (&Arc<LogDir>, PartitionDir)> = HashMap::new();
     for dir in dirs.in_service() {
         for log in closed(dir, hosted)? {
             if let Some(id) = log.topic_id {
-                lying.insert((id, log.topic_partition.partition()), (dir, log));
+                closed_topics.insert((id, log.topic_partition.partition()), (dir, log));
             }
         }
     }
     let mut found = HashMap::new();
     for (tp, id) in wanted {
-        if let Some((dir, log)) = lying.remove(&(*id, tp.partition())) {
+        if let Some((dir, log)) = closed_topics.remove(&(*id, tp.partition())) {
             dir.rename_to_partition(&log, tp)?;
             info!(partition = %tp, topic_id = %id, from = %log.path.display(), "found the log by topic ID and moved it into place");
             found.insert(tp.clone(), dir.clone());
@@ -120,7 +120,7 @@ pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageE
 
 /// Purges soft-deleted topics when a disk is low on space, before writes have to be rejected. Topics are
 /// purged one at a time, oldest first, on all brokers.
-pub fn make_room(dirs: &LogDirs, node: &Node) {
+pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     let view = node.view();
     let mut short = dirs.in_service().filter(|dir| dir.is_low_on_space()).peekable();
     // A removal in progress may not have freed its space yet.
@@ -167,7 +167,7 @@ mod tests {
             (TopicPartition::new("back", 0), old),
             (TopicPartition::new("none", 0), third),
         ];
-        let found = give_places(&dirs, &Hosted::default(), &wanted).unwrap();
+        let found = relocate_by_topic_id(&dirs, &Hosted::default(), &wanted).unwrap();
         assert_eq!(found.len(), 2);
         assert_eq!(found[&sample].path(), paths[1]);
         assert_eq!(found[&wanted[1].0].path(), paths[0]);

@@ -16,7 +16,7 @@ use milena_node::{
 use milena_zookeeper::{Assignment, ClusterChange, Code, Config};
 use tracing::info;
 
-use super::picture::to_settings;
+use super::cluster_view::to_settings;
 
 /// Maximum wait for an accepted change to become visible. A client with a 4-second session would consider the
 /// server dead after longer.
@@ -24,12 +24,12 @@ const WAIT: Duration = Duration::from_millis(2500);
 
 /// An anonymous client and the broker that serves it.
 #[derive(Clone, Copy)]
-struct By<'a> {
+struct Caller<'a> {
     node: &'a Node,
     from: SocketAddr,
 }
 
-impl By<'_> {
+impl Caller<'_> {
     /// Writes a change to the audit log.
     fn changed(&self, operation: AclOperation, object: impl Display, change: Option<impl Display>) {
         self.node.trail.changed(&Principal::anonymous(), self.from, operation, object, change);
@@ -55,8 +55,8 @@ impl By<'_> {
 ///
 /// # Errors
 /// The closest ZooKeeper error code. The details are logged, because the protocol cannot carry them.
-pub async fn fulfil(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
-    let by = By { node, from };
+pub async fn apply_change(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
+    let by = Caller { node, from };
     let done = match wish {
         ClusterChange::CreateTopic(name, assignment, config) => {
             create_topic(by, name, assignment, config).await
@@ -97,7 +97,7 @@ fn code(error: ResponseError) -> Code {
 }
 
 async fn create_topic(
-    by: By<'_>,
+    by: Caller<'_>,
     name: &str,
     assignment: &Assignment,
     config: &Config,
@@ -112,7 +112,7 @@ async fn create_topic(
     by.changed_topic(made, AclOperation::Create, name, Some(assignment))
 }
 
-async fn grow_topic(by: By<'_>, name: &str, assignment: &Assignment) -> Result<(), Refusal> {
+async fn grow_topic(by: Caller<'_>, name: &str, assignment: &Assignment) -> Result<(), Refusal> {
     let node = by.node;
     node.catch_up(Metadata::Topics).await?;
     let view = node.view();
@@ -125,7 +125,7 @@ async fn grow_topic(by: By<'_>, name: &str, assignment: &Assignment) -> Result<(
     by.changed_topic(grown, AclOperation::Alter, name, Some(assignment))
 }
 
-async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), Refusal> {
+async fn configure_topic(by: Caller<'_>, name: &str, config: &Config) -> Result<(), Refusal> {
     let node = by.node;
     let wanted = to_settings(config);
     settings::check_topic_config(&wanted)
@@ -145,7 +145,7 @@ async fn configure_topic(by: By<'_>, name: &str, config: &Config) -> Result<(), 
     Ok(())
 }
 
-async fn configure_brokers(by: By<'_>, id: Option<i32>, config: &Config) -> Result<(), Refusal> {
+async fn configure_brokers(by: Caller<'_>, id: Option<i32>, config: &Config) -> Result<(), Refusal> {
     let node = by.node;
     let scope = if id.is_some() { Scope::OneBroker } else { Scope::AllBrokers };
     node.catch_up(Metadata::ClusterConfig).await?;
@@ -182,7 +182,7 @@ fn replaced(now: &settings::Config, wanted: &settings::Config) -> ConfigChanges 
     gone.chain(set.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned())))).collect()
 }
 
-async fn delete_topic(by: By<'_>, name: &str) -> Result<(), Refusal> {
+async fn delete_topic(by: Caller<'_>, name: &str) -> Result<(), Refusal> {
     let node = by.node;
     // Kafka's tools print that deletion has no impact in this case, and expect no error.
     if !node.config().delete_topics {

@@ -8,16 +8,16 @@ use tokio::{sync::watch, time::interval};
 use tracing::{info, warn};
 
 /// Interval between checks for a full disk.
-const CHECKS: Duration = Duration::from_millis(250);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Gives up leadership while a disk is down to its reserve, which rejects writes, or while no follower is
 /// reachable (`cut_off`), which stalls them. Partitions without another eligible replica keep their leader.
-pub async fn tell_operator(
+pub async fn publish_availability(
     dirs: Arc<LogDirs>,
     mut cut_off: watch::Receiver<bool>,
     kubernetes: Arc<Kubernetes>,
 ) {
-    let mut checks = interval(CHECKS);
+    let mut checks = interval(DISK_CHECK_INTERVAL);
     let (mut full, mut unwilling) = (false, false);
     loop {
         tokio::select! {

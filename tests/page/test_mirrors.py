@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 from site_of import Site
 
 
-def test_a_mirror_shows_how_far_behind_each_topic_is(page: Page, standalone: Site, broker_ends: threading.Event) -> None:
+def test_mirror_shows_lag_per_topic(page: Page, standalone: Site, broker_ends: threading.Event) -> None:
     standalone.create(["orders", "payments"])
     standalone.produce("orders", [("key", "value")])
     page.goto(standalone.url())

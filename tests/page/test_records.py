@@ -19,7 +19,7 @@ def test_follow_pauses_on_hover_or_focus(person: Person, page: Page, standalone:
     target = first.get_by_role("link") if person.by_keyboard else first.get_by_role("cell").last
     person.tab_to(target) if person.by_keyboard else target.hover()
     place = first.bounding_box()
-    person.sees("paused while you view")
+    person.sees("paused")
     standalone.produce("orders", [("k", "newer")])
     # A whole refresh after the new record.
     page.evaluate("dispatchEvent(new Event('milena-changed'))")

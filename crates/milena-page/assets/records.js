@@ -106,7 +106,7 @@ function listStatus({ records: found, held }, topic, query) {
   return h(
     "div",
     { class: "list-status", key: "status" },
-    h("small", null, `Times in ${TIME_ZONE}`, query.live && (held ? " · paused while you view the list" : " · following")),
+    h("small", null, `Times in ${TIME_ZONE}`, query.live && (held ? " · paused" : " · following")),
     found.length > 0 && [save("Export JSON", "jsonl", jsonLines), save("Export CSV", "csv", csv)],
   );
 }

@@ -1,21 +1,21 @@
-//! What a coordinator asks of the one that runs it.
+//! The side effects that a coordinator asks its caller to perform.
 
 use bytes::Bytes;
 
 use crate::transactions::Producer;
 
-/// What the caller has to do after a call: append, answer, and act on what happened.
+/// The output of a coordinator call: records to append, responses to send and events to handle.
 ///
-/// The writes of one coordinator must reach the log in the order of their ids.
+/// A coordinator's writes must be appended to the log in id order.
 #[derive(Debug)]
 pub struct Effects<T, R, E> {
-    /// Answers that can be given at once.
+    /// Responses that can be sent immediately.
     pub replies: Vec<(T, R)>,
-    /// Records to append; each write ends with [`crate::Machine::written`].
+    /// Batches to append. The caller reports each commit with [`crate::Machine::written`].
     pub writes: Vec<Write>,
-    /// What happened.
+    /// Events to log or act on.
     pub events: Vec<E>,
-    /// A record cannot be put into its format: the same as if the log had refused it.
+    /// Whether a record failed to encode. The caller treats this like a failed append.
     pub is_unwritable: bool,
 }
 
@@ -25,56 +25,57 @@ impl<T, R, E> Default for Effects<T, R, E> {
     }
 }
 
-/// Names a write until it is done. Ids rise by one.
+/// Identifies a pending write. Ids are consecutive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub(crate) u64);
 
 /// Records to append together, as one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// To be given back to [`crate::Machine::written`].
+    /// The id to pass to [`crate::Machine::written`].
     pub id: WriteId,
     /// The timestamp of the records, in milliseconds since the epoch.
     pub timestamp_ms: i64,
     /// Key and value of each record, in order; never empty.
     pub records: Vec<LogRecord>,
-    /// The transaction that they are part of, or that they end.
+    /// The transaction that the records belong to or end.
     pub transaction: Option<InTransaction>,
 }
 
-/// What makes a batch part of a producer's transaction.
+/// The transactional attributes of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InTransaction {
-    /// The producer that began it.
+    /// The producer that owns the transaction.
     pub producer: Producer,
-    /// Whether the batch is the marker that ends it.
+    /// Whether the batch is the commit or abort marker.
     pub is_marker: bool,
-    /// What it rests on.
+    /// The check that the append must pass.
     pub guard: Guard,
 }
 
-/// What the first records of a transaction in a partition rest on: behind the marker that has ended it, they would begin
-/// one that nothing ends.
+/// The check that protects a transaction's first append to a partition. Records appended after the
+/// transaction's marker would start a hanging transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
-    /// On their epoch alone.
+    /// Only the producer epoch is checked.
     Epoch,
-    /// On nothing: the transaction has to be open there.
+    /// The transaction must already be open in the partition.
     Open,
-    /// On the word of its coordinator, which was asked in that leader epoch and when that was the producer's last marker.
+    /// The transaction coordinator verified the partition. This holds while the leader epoch and the
+    /// producer's last marker are unchanged.
     Verified {
-        /// The leader epoch.
+        /// The leader epoch at the time of verification.
         leader_epoch: i32,
-        /// Offset of the marker.
+        /// The offset of the producer's last marker at the time of verification.
         last_marker: Option<i64>,
     },
 }
 
-/// Key and value of a record; no value is a tombstone.
+/// The key and value of a record. A record without a value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRecord {
     /// An encoded key.
     pub key: Bytes,
-    /// An encoded value, or a tombstone.
+    /// The encoded value, or `None` for a tombstone.
     pub value: Option<Bytes>,
 }

@@ -1,23 +1,23 @@
-//! Consumer groups as state machines. No I/O, no clock, no async.
+//! The group coordinator, as a state machine without I/O, clocks or async.
 //!
-//! One [`Coordinator`] holds every group of one partition of `__consumer_offsets`. Requests come in with the
-//! time and a token that stands for the client that waits for the answer; [`Effects`] come out: answers to give, and
-//! records to append to the partition. An answer that depends on a record is held back until
-//! [`Coordinator::written`] says that the record is committed. Tokens are moved, never copied, so that no
-//! request can be answered twice; [`Coordinator::unload`] answers those that still wait.
+//! A [`Coordinator`] holds every group of one partition of `__consumer_offsets`. Each request carries the
+//! current time and a token that represents the waiting client. Each call produces [`Effects`]: responses to
+//! send and records to append. A response that depends on a record is withheld until [`Coordinator::written`]
+//! reports that the record is committed. Tokens are moved, never copied, so no request gets two responses.
+//! [`Coordinator::unload`] fails the pending requests.
 //!
-//! | room | subject |
+//! | module | subject |
 //! |---|---|
-//! | `classic` | the protocol of JoinGroup and SyncGroup: one group, its members, its rebalances |
-//! | `consumer` | the protocol of ConsumerGroupHeartbeat: the coordinator assigns, members follow |
-//! | `share` | share groups: members, and which partitions have a state in `__share_group_state` |
-//! | `streams` | groups of the Streams protocol: the coordinator assigns tasks |
-//! | `offsets` | committed offsets of a group and when they expire |
-//! | `log` | the records of `__consumer_offsets`, in Kafka's own formats |
-//! | `coordinator` | all groups of a partition: timers, writes under way, loading, clean-up, copies of a mirror's groups |
+//! | `classic` | the JoinGroup and SyncGroup protocol: members and rebalances |
+//! | `consumer` | the ConsumerGroupHeartbeat protocol, with server-side assignment |
+//! | `share` | share groups: members, and which partitions have state in `__share_group_state` |
+//! | `streams` | Streams groups, with server-side task assignment |
+//! | `offsets` | committed offsets and their expiry |
+//! | `log` | the records of `__consumer_offsets`, in Kafka's formats |
+//! | `coordinator` | all groups of a partition: timers, pending writes, loading, cleanup, mirrored groups |
 //!
-//! Time is given in milliseconds since the Unix epoch and must not go back: the runner of a coordinator adds
-//! elapsed monotonic time to the wall clock that it read once.
+//! Times are milliseconds since the Unix epoch and must never decrease. The caller reads the wall clock once
+//! and adds the elapsed monotonic time.
 
 pub mod classic;
 mod config;

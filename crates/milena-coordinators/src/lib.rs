@@ -1,8 +1,22 @@
-//! What Kafka calls coordinators, as state machines. No I/O, no clock, no async.
+//! Kafka's coordinators as pure state machines, without I/O, clocks or async.
 //!
-//! Each holds the state of one partition of an internal topic: [`groups`] that of `__consumer_offsets`, [`transactions`]
-//! that of `__transaction_state`, [`share_state`] that of `__share_group_state`. [`share_partition`] is what a partition's
-//! leader keeps for a share group.
+//! Each coordinator implements [`Machine`] and owns one partition of an internal topic:
+//!
+//! - [`groups`]: `__consumer_offsets`
+//! - [`transactions`]: `__transaction_state`
+//! - [`share_state`]: `__share_group_state`
+//!
+//! [`share_partition`] is the delivery state that a partition leader keeps for a share group.
+//!
+//! The broker passes in requests and the current time, and carries out the returned [`Effects`]. A new
+//! coordinator is built by feeding its partition's records to a [`Replay`].
+//!
+//! # Invariants
+//!
+//! - Every request token is returned exactly once, with its response.
+//! - A response that depends on a record is withheld until that record is committed.
+//! - Writes must be appended in id order. If one fails, the broker drops the coordinator and reloads it from
+//!   the log.
 
 mod effects;
 pub mod groups;

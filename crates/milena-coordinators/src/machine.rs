@@ -1,4 +1,4 @@
-//! What all coordinators have in common, for the one that runs them.
+//! The interface through which the broker drives every coordinator.
 
 use std::sync::Arc;
 
@@ -6,26 +6,26 @@ use uuid::Uuid;
 
 use crate::{Effects, WriteId};
 
-/// The state machine behind one partition of an internal topic.
+/// The state machine that owns one partition of an internal topic.
 ///
-/// Every token that it is given comes back once, in [`Effects::replies`] or from [`Machine::unload`]. What it has
-/// changed counts on the records that it has asked for: where one of them is refused, the whole machine is dropped and
-/// loaded anew from the log.
+/// Every token is returned exactly once, in [`Effects::replies`] or from [`Machine::unload`]. The in-memory
+/// state assumes that all requested writes succeed. If an append fails, the caller drops the machine and
+/// reloads it from the log.
 pub trait Machine: Sized {
-    /// Stands for a client that waits.
+    /// A handle for a client that waits for a response.
     type Token;
-    /// What such a client is told.
+    /// The response to a request.
     type Response;
-    /// What happened, and is for others to act on.
+    /// An event for the caller to log or act on.
     type Event;
-    /// What a client can be told that this machine does not serve.
+    /// The error type, which can express that the coordinator is unavailable.
     type Error: From<Unavailable>;
-    /// Its settings.
+    /// The coordinator's configuration.
     type Config;
-    /// What the log has said so far.
+    /// The state accumulated while loading the log.
     type Replay: Replay;
 
-    /// Begins to serve in a leader epoch, once the log has been read to its end.
+    /// Starts serving in `leader_epoch`, after the whole log has been replayed.
     fn start(
         replay: Self::Replay,
         config: Arc<Self::Config>,
@@ -34,22 +34,23 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     ) -> Self;
 
-    /// Puts other settings in force.
+    /// Replaces the configuration.
     fn set_config(&mut self, config: Arc<Self::Config>);
 
-    /// Says by how much the day's clock is ahead of the one that is handed in.
+    /// Sets how far the wall clock is ahead of the monotonic `now_ms`.
     fn set_ahead(&mut self, ahead_ms: i64);
 
-    /// Says how much of the day's time does not count for what expires: the clock may be wrong by that.
+    /// Sets how much wall-clock time expiry must ignore, because the clock may have jumped ahead by that
+    /// amount.
     fn set_doubted(&mut self, doubted_ms: i64);
 
-    /// When [`Machine::tick`] is to be called next, in milliseconds since the epoch.
+    /// Returns when to call [`Machine::tick`] next, in milliseconds since the Unix epoch.
     fn next_deadline(&self) -> i64;
 
-    /// Does what is due.
+    /// Handles expired deadlines.
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<Self::Token, Self::Response, Self::Event>);
 
-    /// A write is committed, which means below the high watermark, with its first record at `base_offset`.
+    /// Reports that a write is committed (below the high watermark), with its first record at `base_offset`.
     fn written(
         &mut self,
         id: WriteId,
@@ -58,7 +59,7 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     );
 
-    /// The deletion of topics is recorded.
+    /// Reports topics whose deletion has been recorded.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],
@@ -66,10 +67,10 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     );
 
-    /// Ends, and answers every request that waits.
+    /// Shuts down and returns an error response for every pending request.
     fn unload(self, why: Unavailable) -> Vec<(Self::Token, Self::Response)>;
 
-    /// How many things it keeps.
+    /// Returns the number of groups, transactional ids or share partitions.
     fn count(&self) -> usize;
 
     /// Returns the estimated memory of its transaction state, in bytes.
@@ -78,18 +79,18 @@ pub trait Machine: Sized {
     }
 }
 
-/// Takes over the records of a partition, oldest first.
+/// Rebuilds state from the records of a partition, oldest first.
 pub trait Replay: Default {
-    /// Why a record is not in Kafka's format.
+    /// The error for a record that cannot be decoded.
     type Error: std::error::Error;
 
-    /// Takes over one record.
+    /// Applies one record.
     ///
     /// # Errors
-    /// The record is not in Kafka's format. It has changed nothing, and the next one can follow.
+    /// Fails if the record is not in Kafka's format. The state is unchanged, and replay can continue.
     fn record(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) -> Result<(), Self::Error>;
 
-    /// Takes over a record that a producer wrote within a transaction: it counts once that is committed.
+    /// Stages a transactional record, which takes effect when its transaction commits.
     ///
     /// # Errors
     /// As [`Replay::record`].
@@ -101,32 +102,32 @@ pub trait Replay: Default {
         value: Option<&[u8]>,
     ) -> Result<(), Self::Error>;
 
-    /// The transaction of a producer has ended.
+    /// Applies the commit or abort marker of a producer's transaction.
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool);
 }
 
-/// Why a coordinator does not answer. Clients ask again.
+/// The reason why a coordinator cannot serve a request. Clients retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
-    /// Another broker coordinates.
+    /// Another broker is the coordinator.
     Elsewhere,
-    /// The log is being read.
+    /// The coordinator is loading its log.
     Loading,
     /// Records cannot be committed now.
     NotAvailable,
 }
 
-/// A topic that is gone.
+/// A deleted topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id: a topic that was made anew under the old name has another.
+    /// The topic id, which distinguishes the topic from a re-created topic of the same name.
     pub topic_id: Option<Uuid>,
 }
 
 impl DeletedTopic {
-    /// Whether this is the topic with that id, as far as both are known.
+    /// Returns whether the topic ids match or either is unknown.
     pub(crate) fn may_be(&self, topic_id: Option<Uuid>) -> bool {
         self.topic_id.is_none() || topic_id.is_none() || self.topic_id == topic_id
     }

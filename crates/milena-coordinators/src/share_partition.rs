@@ -1,7 +1,8 @@
-//! One partition as a queue for one share group (KIP-932), kept by the partition's leader.
+//! The delivery state of one partition for one share group (KIP-932), kept by the partition leader.
 //!
-//! Every record before the start offset is done with, and none from the end offset on was delivered. Those between are *in
-//! flight*, in runs of records that have one state:
+//! All records before the start offset are complete (acknowledged or archived). No record at or after the end
+//! offset has been delivered. The records in between are *in flight*, and are tracked as runs of records with
+//! the same state:
 //!
 //! ```text
 //! available ── acquire ──> acquired ── accept ──────────────────────────> acknowledged
@@ -9,8 +10,9 @@
 //!     └─ release, lock ends ┘
 //! ```
 //!
-//! A change counts at once. Each has a version, and the caller answers an acknowledgement once the share coordinator has a
-//! [`SharePartition::take_change`] of that version. Locks are not written: the next leader delivers those records again.
+//! A change takes effect in memory immediately and increments the version. The caller responds to an
+//! acknowledgement once the share coordinator has stored a [`SharePartition::take_change`] of that version.
+//! Acquisition locks are not persisted, so the next leader redelivers locked records.
 
 mod acknowledge;
 mod acquire;
@@ -22,14 +24,14 @@ use crate::share_state::{NO_START_OFFSET, State, StateBatch, Summary, merge_batc
 pub use acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgements};
 pub use acquire::{Acquired, LogBatch, Wish};
 
-/// A group's settings for its records.
+/// A share group's delivery configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// How long a consumer has for a record.
+    /// The acquisition lock duration, in milliseconds.
     pub lock_ms: i64,
-    /// How often a record is delivered at most.
+    /// Maximum number of deliveries per record.
     pub max_deliveries: i16,
-    /// How many records may be in flight; the last batch is taken whole.
+    /// Maximum number of records in flight. The last batch may exceed it, because it is not split.
     pub max_in_flight: i64,
     /// Whether consumers may renew their locks.
     pub may_renew: bool,
@@ -42,42 +44,42 @@ pub struct Limits {
 pub enum Cause {
     /// A consumer has rejected it.
     Rejected,
-    /// It was delivered as often as it may be.
+    /// It reached the delivery limit.
     DeliveryLimit,
 }
 
-/// Where a record in flight stands.
+/// The state of an in-flight record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordState {
-    /// The next consumer that asks gets it.
+    /// The record can be acquired.
     Available,
-    /// A consumer has it.
+    /// A consumer holds the acquisition lock.
     Acquired {
-        /// Which.
+        /// The lock holder.
         member_id: Arc<str>,
-        /// When its lock ends.
+        /// When the lock expires.
         until_ms: i64,
     },
     /// A consumer has accepted it.
     Acknowledged,
-    /// It is on its way to the dead-letter topic.
+    /// The record is waiting to be written to the dead-letter topic.
     Archiving(Cause),
-    /// It is not delivered again.
+    /// The record will not be delivered again.
     Archived,
 }
 
-/// Records next to each other that have one state.
+/// Consecutive records with the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     /// Their offsets.
     pub offsets: Range<i64>,
     /// Their state.
     pub state: RecordState,
-    /// How often they were delivered.
+    /// Their delivery count.
     pub deliveries: i16,
-    /// The records that were first delivered together with them. These come again together, or in halves of that.
+    /// The range that was first delivered together with these records. It is redelivered whole or in halves.
     span: Range<i64>,
-    /// Whether the share coordinator has yet to be told.
+    /// Whether the run has changes that the share coordinator has not received.
     is_changed: bool,
 }
 
@@ -92,7 +94,7 @@ impl Run {
         }
     }
 
-    /// How many records it has.
+    /// Returns the number of records.
     #[must_use]
     pub fn count(&self) -> i64 {
         self.offsets.end - self.offsets.start
@@ -133,7 +135,7 @@ impl Run {
     fn stored(&self) -> StateBatch {
         let (delivery_state, delivery_count) = match self.state {
             RecordState::Available => (0, self.deliveries),
-            // What it was before this delivery.
+            // Store the delivery count from before this acquisition.
             RecordState::Acquired { .. } => (0, self.deliveries - 1),
             RecordState::Acknowledged => (2, self.deliveries),
             RecordState::Archiving(_) => (3, self.deliveries),
@@ -144,20 +146,20 @@ impl Run {
     }
 }
 
-/// The records in flight of one partition and one group.
+/// The in-flight records of one partition and one share group.
 #[derive(Debug)]
 pub struct SharePartition {
     state_epoch: i32,
     leader_epoch: i32,
     end_offset: i64,
-    /// Without a hole up to the end offset. The first is not done with.
+    /// Contiguous runs up to the end offset. The first run is never complete.
     runs: Vec<Run>,
     version: u64,
     taken_version: u64,
 }
 
 impl SharePartition {
-    /// Goes on from what the share coordinator has, or from `reset_offset` where that has no start offset.
+    /// Restores the share coordinator's state. Starts at `reset_offset` if that state has no start offset.
     #[must_use]
     pub fn new(stored: &State, reset_offset: i64, leader_epoch: i32, limits: &Limits) -> Self {
         let Summary { state_epoch, start_offset, .. } = stored.summary;
@@ -169,7 +171,7 @@ impl SharePartition {
             }
             end_offset = batch.last_offset + 1;
             let deliveries = batch.delivery_count.max(0);
-            // The cause is not kept.
+            // The cause is not persisted, so infer it.
             let cause =
                 if deliveries < limits.max_deliveries { Cause::Rejected } else { Cause::DeliveryLimit };
             let state = match batch.delivery_state {
@@ -186,38 +188,39 @@ impl SharePartition {
         partition
     }
 
-    /// Every record before it is done with.
+    /// Returns the start offset. All records before it are complete.
     #[must_use]
     pub fn start_offset(&self) -> i64 {
         self.runs.first().map_or(self.end_offset, |run| run.offsets.start)
     }
 
-    /// No record from here on was delivered.
+    /// Returns the end offset. No record at or after it has been delivered.
     #[must_use]
     pub fn end_offset(&self) -> i64 {
         self.end_offset
     }
 
-    /// The records in flight.
+    /// Returns the in-flight records.
     #[must_use]
     pub fn runs(&self) -> &[Run] {
         &self.runs
     }
 
-    /// Counts the changes that have to be written.
+    /// Returns the version, which counts the changes that must be persisted.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Asks for a write though nothing has changed, and answers with its version. Its success shows that the share coordinator
-    /// has the start offset, and that the group was not reset.
+    /// Forces a write although nothing has changed, and returns its version. A successful write proves that
+    /// the share coordinator has the start offset and that the group was not reset.
     pub fn ask_for_write(&mut self) -> u64 {
         self.version += 1;
         self.version
     }
 
-    /// What has changed since the last call, and the version that it leads to. It has to be written before the next one is.
+    /// Returns the changes since the last call, with the resulting version. They must be written before the
+    /// next changes.
     pub fn take_change(&mut self) -> Option<(u64, State)> {
         if self.taken_version == self.version {
             return None;
@@ -239,13 +242,13 @@ impl SharePartition {
         Some((self.version, State { summary, batches }))
     }
 
-    /// Whether a consumer has records.
+    /// Returns whether the member holds any acquisition lock.
     #[must_use]
     pub fn is_held_by(&self, member_id: &str) -> bool {
         self.runs.iter().any(|run| run.is_held_by(member_id))
     }
 
-    /// When the first lock ends.
+    /// Returns when the earliest lock expires.
     #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         let lock = |run: &Run| match run.state {
@@ -255,19 +258,19 @@ impl SharePartition {
         self.runs.iter().filter_map(lock).min()
     }
 
-    /// Releases the records whose locks have ended, and counts them.
+    /// Releases the records whose locks have expired, and returns their number.
     pub fn expire_locks(&mut self, now_ms: i64, limits: &Limits) -> i64 {
         let is_late =
             |run: &Run| matches!(run.state, RecordState::Acquired { until_ms, .. } if until_ms <= now_ms);
         self.release_where(&is_late, limits)
     }
 
-    /// Releases the records of a consumer that has gone.
+    /// Releases the records of a member that has left.
     pub fn release_member(&mut self, member_id: &str, limits: &Limits) {
         self.release_where(&|run| run.is_held_by(member_id), limits);
     }
 
-    /// The records that wait for the dead-letter topic.
+    /// Returns the records that are waiting for the dead-letter topic.
     pub fn dead_letters(&self) -> impl Iterator<Item = (&Run, Cause)> {
         self.runs.iter().filter_map(|run| match run.state {
             RecordState::Archiving(cause) => Some((run, cause)),
@@ -275,7 +278,8 @@ impl SharePartition {
         })
     }
 
-    /// The dead-letter topic has these records, or will never have them. The ranges rise.
+    /// Archives records that were written to the dead-letter topic or never will be. The ranges must be
+    /// ascending.
     pub fn archive_dead_letters(&mut self, offsets: &[Range<i64>]) {
         self.change(offsets, &mut |run, _| {
             if matches!(run.state, RecordState::Archiving(_)) {
@@ -285,7 +289,7 @@ impl SharePartition {
         self.version += 1;
     }
 
-    /// The log has no records at these offsets any more: retention or compaction took them.
+    /// Skips offsets that retention or compaction has removed from the log.
     pub fn skip_missing(&mut self, offsets: Range<i64>) {
         if offsets.is_empty() {
             return;
@@ -319,7 +323,8 @@ impl SharePartition {
         count
     }
 
-    /// Changes the records of ranges that rise and do not overlap. `change` is told which of the ranges it is.
+    /// Calls `change` on the records in `ranges`, with the index of the range. The ranges must be ascending
+    /// and disjoint.
     fn change(&mut self, ranges: &[Range<i64>], change: &mut dyn FnMut(&mut Run, usize)) {
         if ranges.is_empty() {
             return;
@@ -347,7 +352,7 @@ impl SharePartition {
         self.tidy();
     }
 
-    /// Moves the start offset past what is done with, and joins runs that are alike.
+    /// Advances the start offset past complete records, and merges equivalent adjacent runs.
     fn tidy(&mut self) {
         let done = self.runs.iter().take_while(|run| run.is_done()).count();
         self.runs.drain(..done);

@@ -1,8 +1,9 @@
-//! The share coordinator (KIP-932): what the leaders of partitions keep in `__share_group_state` about each share group.
+//! The share coordinator (KIP-932), which stores the delivery state of share partitions in
+//! `__share_group_state`.
 //!
-//! The group coordinator initializes the state of a share partition. The partition's leader reads it, which fences earlier
-//! leaders, and writes what changes ([`crate::share_partition`]). A write can be repeated, or overtaken by a later one,
-//! without harm: see [`merge_batches`].
+//! The group coordinator initializes the state of a share partition. The partition leader reads it, which
+//! fences earlier leaders, and then writes changes ([`crate::share_partition`]). Duplicate and reordered
+//! writes are harmless: see [`merge_batches`].
 
 mod batches;
 mod coordinator;
@@ -22,10 +23,10 @@ pub use record::Replay;
 /// The start offset of a share partition that has none yet: `share.auto.offset.reset` decides.
 pub const NO_START_OFFSET: i64 = -1;
 
-/// One partition as one share group reads it.
+/// Identifies a share partition: one topic partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SharePartitionKey {
-    /// The group.
+    /// The group id.
     pub group_id: Arc<str>,
     /// The topic.
     pub topic_id: Uuid,
@@ -34,13 +35,13 @@ pub struct SharePartitionKey {
 }
 
 impl SharePartitionKey {
-    /// The text by which its coordinator is found.
+    /// Returns the FindCoordinator key.
     #[must_use]
     pub fn coordinator_key(&self) -> String {
         format!("{}:{}:{}", self.group_id, URL_SAFE_NO_PAD.encode(self.topic_id), self.partition)
     }
 
-    /// The reverse of [`SharePartitionKey::coordinator_key`].
+    /// Parses the output of [`SharePartitionKey::coordinator_key`].
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.rsplitn(3, ':');
@@ -51,16 +52,16 @@ impl SharePartitionKey {
     }
 }
 
-/// Where a share partition stands.
+/// The epochs and progress of a share partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
-    /// Rises with each reset of the group's offsets.
+    /// The state epoch, which increases with each reset of the group's offsets.
     pub state_epoch: i32,
-    /// Of the last leader that has read the state.
+    /// The epoch of the last leader that read the state.
     pub leader_epoch: i32,
-    /// Every record before it is done with; or [`NO_START_OFFSET`].
+    /// The offset before which all records are complete, or [`NO_START_OFFSET`].
     pub start_offset: i64,
-    /// Records from the start offset on that are done with; -1 where that is not known.
+    /// The number of complete records at or after the start offset, or -1 if unknown.
     pub delivery_complete_count: i32,
 }
 
@@ -70,66 +71,66 @@ impl Default for Summary {
     }
 }
 
-/// The state of a share partition, or a change of it.
+/// The state of a share partition, or an update to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
     /// Epochs and the start offset.
     pub summary: Summary,
-    /// Records from the start offset on that were delivered.
+    /// The delivered records at or after the start offset.
     pub batches: Vec<StateBatch>,
 }
 
-/// What the coordinator is asked about a share partition.
+/// A request for one share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// To begin anew.
+    /// Initialize or reset the state.
     Initialize {
         /// The group's epoch.
         state_epoch: i32,
-        /// Where to begin, or [`NO_START_OFFSET`].
+        /// The start offset, or [`NO_START_OFFSET`].
         start_offset: i64,
     },
-    /// For the whole state, by a leader that begins to serve it.
+    /// Read the full state. A leader sends this when it starts serving the share partition.
     Read {
-        /// Leaders of lower epochs can write no more.
+        /// The leader's epoch, which fences writes from lower epochs.
         leader_epoch: i32,
     },
-    /// To keep a change.
+    /// Store an update.
     Write(State),
-    /// To forget it.
+    /// Delete the state.
     Delete,
-    /// For the summary alone.
+    /// Read only the summary.
     Summarize,
 }
 
-/// The answer: the batches only after [`Request::Read`].
+/// The response to a [`Request`]. Only [`Request::Read`] returns batches.
 pub type Response = Result<State, Error>;
 
-/// Why a request is refused, in Kafka's words.
+/// An error of a share coordinator request. The messages match Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The log is being read.
+    /// The coordinator is loading its log.
     #[error("The coordinator is loading and hence can't process requests.")]
     Loading,
     /// Records cannot be committed now.
     #[error("The coordinator is not available.")]
     NotAvailable,
-    /// Another broker coordinates.
+    /// Another broker is the coordinator.
     #[error("This is not the correct coordinator.")]
     NotCoordinator,
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(&'static str),
     /// A later leader has read the state.
     #[error("The leader epoch in the request is older than the epoch on the broker.")]
     FencedLeaderEpoch,
-    /// The state was initialized anew.
+    /// The state was reinitialized.
     #[error("The share coordinator rejected the request because the share-group state epoch did not match.")]
     FencedStateEpoch,
 }
 
 impl Error {
-    /// Kafka's error code.
+    /// Returns the Kafka error code.
     #[must_use]
     pub fn code(self) -> i16 {
         match self {

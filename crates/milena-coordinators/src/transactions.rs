@@ -1,20 +1,20 @@
-//! Transactions as state machines. No I/O, no clock, no async.
+//! The transaction coordinator, as a state machine without I/O, clocks or async.
 //!
-//! One [`Coordinator`] holds every transactional id of one partition of `__transaction_state`. A change is written
-//! first and counts once its record is committed; until then other requests about the same id are told to come again. A
-//! transaction that has ended is decided by that record alone: from then on the partitions in it have to be told, by
-//! markers ([`Coordinator::markers`]), however often the coordinator moves meanwhile.
+//! A [`Coordinator`] holds every transactional id of one partition of `__transaction_state`. A change takes
+//! effect only when its record is committed. Until then, other requests for the same id wait or must retry.
+//! That record alone decides the outcome of a transaction. From then on, markers ([`Coordinator::markers`])
+//! must reach all of its partitions, however often the coordinator moves.
 //!
-//! | room | subject |
+//! | module | subject |
 //! |---|---|
-//! | `transaction` | one transactional id and what may become of it: pure values |
-//! | `requests` | InitProducerId, AddPartitionsToTxn, EndTxn: which producer may do what, with Kafka's error codes |
-//! | `markers` | partitions that have not heard yet how a transaction has ended |
+//! | `transaction` | the state of one transactional id and its transitions, as pure values |
+//! | `requests` | InitProducerId, AddPartitionsToTxn and EndTxn, with Kafka's validation and error codes |
+//! | `markers` | commit and abort markers that partitions have not acknowledged |
 //! | `pause` | holding back commit markers while a restore point is taken |
-//! | `copies` | ids whose coordinator is at the source of a mirror |
+//! | `copies` | ids that a mirror's source coordinates |
 //! | `placeholder` | offsets that a cutover reserves for the source's markers |
 //! | `record` | the records of `__transaction_state`, in Kafka's format |
-//! | `coordinator` | all ids of a partition: writes under way, timeouts, expiry, loading |
+//! | `coordinator` | all ids of a partition: pending writes, timeouts, expiry, loading |
 
 mod coordinator;
 mod copies;

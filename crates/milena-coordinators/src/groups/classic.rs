@@ -1,4 +1,5 @@
-//! Groups of the classic protocol: members join, a leader assigns, all hear their part by SyncGroup.
+//! Groups of the classic protocol: members join, the leader computes the assignment, and SyncGroup
+//! distributes it.
 //!
 //! ```text
 //!            join                    all joined, or time is up             leader's assignment committed
@@ -8,7 +9,8 @@
 //!     +----------------+
 //! ```
 //!
-//! The rules are those of Kafka's group coordinator (KIP-62, KIP-345, KIP-394, KIP-814), but for `seats`.
+//! The behavior matches Kafka's group coordinator (KIP-62, KIP-345, KIP-394, KIP-814), except for
+//! `restart_grace`.
 
 mod copy;
 mod describe;
@@ -51,23 +53,23 @@ use crate::groups::{Config, Error};
 /// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// Where a classic group stands.
+/// The state of a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Nobody is in it; it may have committed offsets.
+    /// The group has no members, but may have committed offsets.
     Empty,
-    /// Members are asked to join the next generation.
+    /// Members must rejoin for the next generation.
     PreparingRebalance,
-    /// The generation's members are known; the leader's assignment is awaited.
+    /// The members have joined and wait for the leader's assignment.
     CompletingRebalance,
-    /// Everyone has an assignment.
+    /// Every member has an assignment.
     Stable,
-    /// It is being deleted.
+    /// The group is being deleted.
     Dead,
 }
 
 impl State {
-    /// Kafka's name of the state.
+    /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -80,11 +82,11 @@ impl State {
     }
 }
 
-/// What a group needs to know, and where it puts what it wants done.
+/// The inputs of a group operation, and the outbox for its effects.
 pub(crate) struct Context<'a, R> {
     pub(crate) config: &'a Config,
     pub(crate) now_ms: i64,
-    /// By how much the day's clock is ahead of `now_ms`.
+    /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     pub(crate) ahead_ms: i64,
     /// The cluster's topics, once they are known.
     pub(crate) topics: Option<&'a KnownTopics>,
@@ -92,7 +94,8 @@ pub(crate) struct Context<'a, R> {
 }
 
 impl<R> Context<'_, R> {
-    /// The day's time, for what is kept in the log: another life of the broker compares it.
+    /// Returns the wall-clock time. Timestamps in the log use it, because they are compared after a broker
+    /// restart.
     pub(crate) fn time_of_day_ms(&self) -> i64 {
         self.now_ms.saturating_add(self.ahead_ms)
     }
@@ -104,32 +107,32 @@ pub struct Group<R> {
     group_id: Arc<str>,
     state: State,
     previous_state: State,
-    /// When the state was entered, unless an old record did not say.
+    /// When the group entered its state. `None` if loaded from an old record format.
     state_timestamp_ms: Option<i64>,
     generation_id: i32,
     protocol_type: Option<String>,
     protocol_name: Option<String>,
     leader: Option<String>,
-    /// In boxes: a tree begins with room for eleven, and many groups have one or two.
+    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
     members: BTreeMap<String, Box<Member<R>>>,
     /// Member ids by instance id.
     static_members: HashMap<String, String>,
-    /// Member ids given out that nobody has joined with yet, and when they lapse.
+    /// Member ids that were issued but not yet used to join, with their expiry times.
     pending_members: BTreeMap<String, i64>,
     /// How many members offer each protocol.
     offers: HashMap<String, usize>,
-    /// How many members have a JoinGroup waiting.
+    /// Number of members with a pending JoinGroup.
     awaiting_join: usize,
     /// Members of this generation that have not sent their SyncGroup yet.
     pending_sync: BTreeSet<String>,
-    /// What consumers subscribe to, where their metadata says so.
+    /// The subscribed topics, if the members' metadata can be parsed.
     subscribed_topics: Option<BTreeSet<String>>,
     /// Whether a member joined since the last extension of the initial delay.
     new_member_added: bool,
     join_timer: Option<JoinTimer>,
     sync_deadline_ms: Option<i64>,
     seats: Seats,
-    /// No deadline of the group is earlier than this.
+    /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     /// Whether the log has, or will have, a record of this group.
     persisted: bool,
@@ -147,7 +150,7 @@ impl<R> Group<R> {
         self.members.len() * member + self.pending_members.len() * MEMBER_BYTES
     }
 
-    /// A group that nobody is in, made at that time of day.
+    /// Creates an empty group at the given wall-clock time.
     pub(crate) fn new(group_id: Arc<str>, time_of_day_ms: i64) -> Self {
         Self {
             group_id,
@@ -174,30 +177,30 @@ impl<R> Group<R> {
         }
     }
 
-    /// Where the group stands.
+    /// Returns the group's state.
     #[must_use]
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// The current generation.
+    /// Returns the current generation.
     #[must_use]
     pub fn generation_id(&self) -> i32 {
         self.generation_id
     }
 
-    /// Whether the group is in state Empty.
+    /// Returns whether the group is in state `Empty`.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
 
-    /// Whether nothing would be lost if the group were forgotten: it has no member, nor will soon, nor a record.
+    /// Returns whether the group can be dropped from memory: it has no members, pending members or record.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.pending_members.is_empty() && !self.persisted
     }
 
-    /// When [`Self::tick`] is next of use.
+    /// Returns when [`Self::tick`] must run next.
     pub(crate) fn wake_at_ms(&self) -> i64 {
         self.wake_at_ms
     }
@@ -216,27 +219,26 @@ impl<R> Group<R> {
         self.state_timestamp_ms = Some(time_of_day_ms);
     }
 
-    /// Makes sure that the group is looked after at `deadline_ms`.
+    /// Schedules a tick no later than `deadline_ms`.
     fn arm(&mut self, deadline_ms: i64) {
         self.wake_at_ms = self.wake_at_ms.min(deadline_ms);
     }
 
-    /// The deletion begins: no one may join any more.
+    /// Marks the group as being deleted, which rejects further joins.
     pub(crate) fn mark_dead(&mut self, time_of_day_ms: i64) {
         self.transition_to(State::Dead, time_of_day_ms);
     }
 
-    /// Whether clean-up may take the group away: nobody is in it, nor about to be.
+    /// Returns whether cleanup may delete the group: it is persisted and has no members or pending members.
     pub(crate) fn is_deletable(&self) -> bool {
         self.is_empty() && self.pending_members.is_empty() && self.persisted
     }
 
-    /// The group's id.
     pub(crate) fn group_id(&self) -> &Arc<str> {
         &self.group_id
     }
 
-    /// Everyone that waits is told to look for another coordinator.
+    /// Fails all pending requests with `error`.
     pub(crate) fn unload(self, error: Error, replies: &mut Vec<(R, Response)>) {
         for member in self.members.into_values() {
             let member_id = member.member_id;

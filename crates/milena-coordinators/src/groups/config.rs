@@ -4,34 +4,34 @@ use crate::groups::consumer::assignor::Assignor;
 use crate::groups::coordinator::Migration;
 use crate::groups::{share, streams};
 
-/// Settings of the group coordinator, under Kafka's names, with Kafka's defaults.
+/// The group coordinator's configuration, with Kafka's names and defaults.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
-    /// `group.max.size`: members of one group.
+    /// `group.max.size`: the maximum number of members per classic group.
     pub max_size: usize,
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// Of groups of the consumer protocol that have none of their own.
+    /// Default timeouts for consumer-protocol groups.
     pub consumer_timeouts: Timeouts,
-    /// Of those that have, by group id.
+    /// Per-group overrides of `consumer_timeouts`, by group id.
     pub timeouts_by_group: HashMap<String, Timeouts>,
     /// `milena.restart.grace.ms` of the groups that have one, by group id.
     pub restart_grace_ms_by_group: HashMap<String, i64>,
-    /// `group.consumer.max.size`: members of one group of the consumer protocol.
+    /// `group.consumer.max.size`: the maximum number of members per consumer-protocol group.
     pub consumer_max_size: usize,
-    /// `group.consumer.assignors`: those that members may ask for, the default first.
+    /// `group.consumer.assignors`: the available assignors, with the default first.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub consumer_migration: Migration,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub consumer_regex_refresh_ms: i64,
-    /// Of share groups.
+    /// The configuration of share groups.
     pub share: share::Config,
-    /// Of Streams groups.
+    /// The configuration of Streams groups.
     pub streams: streams::Config,
     /// `offset.metadata.max.bytes`, counted as Kafka counts it: in UTF-16 units.
     pub offset_metadata_max_bytes: usize,
@@ -43,7 +43,7 @@ pub struct Config {
     pub offset_commit_timeout_ms: i64,
 }
 
-/// Times of a group of the consumer protocol. Share groups have the same, with `share` in their names.
+/// Timeouts of a consumer-protocol group. Share groups use the same keys with `share` in place of `consumer`.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
     /// `group.consumer.session.timeout.ms`, or the group's own `consumer.session.timeout.ms`.
@@ -59,7 +59,8 @@ impl Config {
         self.timeouts_by_group.get(group_id).copied().unwrap_or(self.consumer_timeouts)
     }
 
-    /// How long a member that leaves and one that comes wait for each other; 0: not at all.
+    /// Returns how long a leaving member and its replacement wait for each other. 0 disables the grace
+    /// period.
     pub(crate) fn restart_grace_ms(&self, group_id: &str) -> i64 {
         self.restart_grace_ms_by_group.get(group_id).copied().unwrap_or(0)
     }
@@ -93,16 +94,17 @@ impl Default for Config {
     }
 }
 
-/// How long a member that has just joined for the first time may wait for its answer. It has no member id
-/// yet with which it could send heartbeats, so its session timeout does not tell whether it is still there.
+/// How long a new member may wait for its first JoinGroup response. It has no member id to send heartbeats
+/// with, so the session timeout cannot tell whether it is alive.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1_000;
 
-/// Member ids given out in one group that nobody has joined with yet (KIP-394).
+/// Maximum number of issued but unused member ids per group (KIP-394).
 pub(crate) const MAX_PENDING_MEMBERS: usize = 10_000;
 
-/// Groups of one partition that have no record in the log yet, for they are gone at the first restart.
+/// Maximum number of groups per partition, including groups that have no record yet and would not survive a
+/// restart.
 pub(crate) const MAX_GROUPS: usize = 1_000_000;
 
-/// Bytes of a group id, member id, instance id, client id, protocol name or type: the formats of
-/// `__consumer_offsets` count them in 16 bits.
+/// Maximum size of a group id, member id, instance id, client id, protocol name or protocol type. The record
+/// formats of `__consumer_offsets` use 16-bit lengths.
 pub(crate) const MAX_STRING_BYTES: usize = 32_767;

@@ -1,18 +1,19 @@
-//! Groups of the consumer protocol (KIP-848): the coordinator shares the partitions out, and members follow by heartbeats.
+//! Groups of the consumer protocol (KIP-848): the coordinator assigns partitions, and members converge
+//! through heartbeats.
 //!
 //! ```text
-//!   a member joins, leaves, subscribes to something else; topics change
+//!   membership, subscriptions or topics change
 //!        |
-//!        v                 an assignor, at work elsewhere          each member's heartbeats
-//!   group epoch + 1  --------------------------------->  targets  ------------------------> what members have
+//!        v            assignor (other thread)                      heartbeats
+//!   group epoch + 1  ------------------------> target assignment ------------> current assignment
 //! ```
 //!
-//! Three epochs tell how far a group has come: its own, that of the targets, and each member's. A member gets a
-//! partition only when no other member has it (`reconcile`). A heartbeat that comes while an assignor is at work is answered
-//! when that is done (`waiting`), so that members need not come back for what they are to have.
+//! Progress is tracked by the group epoch, the target assignment epoch and each member's epoch. A member gets
+//! a partition only when no other member owns it (`reconcile`). A heartbeat that arrives while the assignor
+//! runs waits for the result (`pending`), which saves the member a heartbeat interval.
 //!
-//! Members of the classic protocol can be in such a group, too (`classic_member`): that is how a group moves from one
-//! protocol to the other while it is at work (`convert`).
+//! Such a group can also contain classic-protocol members (`classic_member`). That allows online migration
+//! between the protocols (`convert`).
 
 pub mod assignor;
 mod classic_member;
@@ -63,30 +64,30 @@ use crate::groups::log::{ConsumerRecord, Record};
 pub struct Group<R> {
     group_id: Arc<str>,
     state: State,
-    /// When each member is given up.
+    /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// One deadline for each spare, in order. Whichever of them gets a vacancy, the earliest goes.
+    /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
     spares_until_ms: VecDeque<i64>,
-    /// Members that were last asked back early.
+    /// Members whose last response had a shortened heartbeat interval.
     hurried: BTreeSet<Arc<str>>,
-    /// Members that were told of other partitions in such a hurry, and have not said that they have them.
+    /// Members that got a new assignment after a shortened interval and have not confirmed it.
     unconfirmed: BTreeSet<Arc<str>>,
-    /// Requests that are answered once there are targets, or at that time.
+    /// Requests that wait for the target assignment, with their deadlines.
     waiting: Vec<(i64, Waiting<R>)>,
-    /// What an assignor is at work on.
+    /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
-    /// The regular expressions that are being looked up.
+    /// The running job that resolves regular expressions.
     resolving: Option<Arc<Resolving>>,
-    /// The regular expressions of members that were heard of here.
+    /// The regular expressions of members that have sent a heartbeat to this coordinator.
     lookups: BTreeMap<Arc<str>, Lookup>,
-    /// When partitions were shared out last.
+    /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
-    /// The topics, by their version, that the group's epoch goes by.
+    /// The topic metadata version that the group epoch is based on.
     seen_topics: Option<u64>,
-    /// No deadline of the group is earlier than this.
+    /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether it was a copy until a cut, during which its members' requests waited.
+    /// Whether the group was a mirror copy until a cutover, which delayed its members' requests.
     was_copy: bool,
 }
 
@@ -96,7 +97,7 @@ impl<R> Group<R> {
         self.state.memory_bytes()
     }
 
-    /// A group as the log tells of it; a new one where it says nothing.
+    /// Creates a group from replayed state, which is empty for a new group.
     pub(crate) fn new(group_id: Arc<str>, state: State) -> Self {
         Self {
             group_id,
@@ -117,46 +118,45 @@ impl<R> Group<R> {
         }
     }
 
-    /// The group's id.
     pub(crate) fn group_id(&self) -> &Arc<str> {
         &self.group_id
     }
 
-    /// Whether the group has no members.
+    /// Returns whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.state.members.is_empty()
     }
 
-    /// Whether nothing would be lost if the group were forgotten.
+    /// Returns whether the group can be dropped from memory without losing state.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.state.epoch.is_none() && self.waiting.is_empty()
     }
 
-    /// Whether clean-up may take the group away.
+    /// Returns whether cleanup may delete the group.
     pub(crate) fn is_deletable(&self) -> bool {
         self.is_empty() && !self.is_unused() && !self.is_dead
     }
 
-    /// The deletion begins: no one may join any more. Returns what takes the group out of the log.
+    /// Marks the group as being deleted, which rejects further joins. Returns its tombstones.
     pub(crate) fn delete(&mut self) -> Vec<Record> {
         self.is_dead = true;
         self.records(self.state.tombstones())
     }
 
-    /// Everyone that waits is told why there is no answer here.
+    /// Fails all pending requests with `error`.
     pub(crate) fn unload(self, error: Error, replies: &mut Vec<(R, Response)>) {
         replies.extend(self.waiting.into_iter().map(|(_, waiting)| waiting.failed(error)));
     }
 
-    /// Changes the group, and keeps the record for the log.
+    /// Applies a record in memory and adds it to `records` for writing.
     fn put(&mut self, record: ConsumerRecord, records: &mut Vec<ConsumerRecord>) {
         self.state.apply(record.clone());
         records.push(record);
     }
 
-    /// Has records written. What is answered later waits for them, too.
+    /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, records: Vec<ConsumerRecord>, cx: &mut Context<'_, R>) {
-        // A group's targets may be more than a batch can take. What they mean is said by the last record alone.
+        // The targets may not fit in one batch. Splitting is safe, because only the last record makes them take effect.
         for records in records.chunks(MAX_RECORDS) {
             cx.out.write(self.group_id.clone(), self.records(records.to_vec()), Completion::None);
         }
@@ -168,5 +168,5 @@ impl<R> Group<R> {
     }
 }
 
-/// Records that are written at a time.
+/// Maximum number of records per batch.
 const MAX_RECORDS: usize = 1_000;

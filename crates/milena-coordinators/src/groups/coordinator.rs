@@ -40,20 +40,20 @@ use crate::groups::{Config, Effects, Error, Response};
 struct Slot<R> {
     group: Group<R>,
     offsets: Offsets,
-    /// Where the group stands in the coordinator's timers.
+    /// The group's deadline in [`Coordinator::timers`].
     scheduled_ms: Option<i64>,
-    /// Writes of this group under way.
+    /// The number of pending writes of this group.
     writes: usize,
-    /// The latest of them.
+    /// The group's latest write.
     last_write: Option<WriteId>,
-    /// While the group's coordinator is in another cluster.
+    /// Set while a mirror's source coordinates the group.
     copied: Option<Box<Copied>>,
     /// The group's part of [`Coordinator::memory_bytes`].
     bytes: usize,
 }
 
 impl<R> Slot<R> {
-    /// Apart from the table of groups, half of which may be empty.
+    /// Creates a slot. It is boxed because the hash table of groups may be half empty.
     fn new(group: Group<R>, offsets: Offsets) -> Box<Self> {
         Box::new(Self {
             group,
@@ -66,7 +66,7 @@ impl<R> Slot<R> {
         })
     }
 
-    /// When the group is next looked after. The source looks after the members of a copy.
+    /// Returns the group's next deadline. A copy has none, because the source expires its members.
     fn wake_at_ms(&self) -> i64 {
         if self.copied.is_some() { i64::MAX } else { self.group.wake_at_ms() }
     }
@@ -74,24 +74,24 @@ impl<R> Slot<R> {
 
 /// The groups of one partition of `__consumer_offsets`, while this broker leads it.
 ///
-/// `R` stands for a client that waits for an answer. Every token given in comes back once, in
-/// [`Effects::replies`] of this or a later call.
+/// `R` is the token of a client that waits for a response. Every token is returned exactly once, in
+/// [`Effects::replies`] of the same or a later call.
 #[derive(Debug)]
 pub struct Coordinator<R> {
     config: Arc<Config>,
     groups: HashMap<Arc<str>, Box<Slot<R>>>,
-    /// Each group that has a deadline, once.
+    /// The next deadline of each group that has one.
     timers: BTreeSet<(i64, Arc<str>)>,
     writes: Writes<R>,
     undecided: UndecidedOffsets,
-    /// What share coordinators are to do, and the broker has not taken yet.
+    /// Jobs for share coordinators that the broker has not collected yet.
     share_jobs: Vec<Arc<StateJob>>,
     cleanup_at_ms: i64,
     /// The cluster's topics, once they are known here.
     topics: Option<KnownTopics>,
-    /// By how much the day's clock is ahead of the one that is handed in.
+    /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     ahead_ms: i64,
-    /// How much of the day's time does not count for what expires.
+    /// Wall-clock time that expiry ignores after a suspected clock jump, in milliseconds.
     doubted_ms: i64,
     /// Sum of [`Slot::bytes`] over `groups`.
     bytes: usize,
@@ -107,9 +107,9 @@ pub struct GroupListing {
     pub group_id: String,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
-    /// Empty for a group that nobody has joined.
+    /// The protocol type. Empty if no member has ever joined.
     pub protocol_type: String,
-    /// Kafka's name of the state.
+    /// Kafka's name for the state.
     pub state: &'static str,
 }
 
@@ -159,7 +159,7 @@ impl<R> Coordinator<R> {
         Ok(())
     }
 
-    /// JoinGroup. The answer is a [`Response::Join`].
+    /// Handles JoinGroup. The response is a [`Response::Join`].
     pub fn join(&mut self, request: JoinRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.resume_copy(&request.group_id, now_ms, effects);
         if let Err(error) = self.admit(&request, now_ms) {
@@ -180,7 +180,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Makes sure that the group of a JoinGroup exists: a client that has a member id cannot be the first.
+    /// Validates a JoinGroup and creates its group if needed. A request with a member id cannot create a
+    /// group.
     fn admit(&mut self, request: &JoinRequest, now_ms: i64) -> Result<(), Error> {
         check_group_id(&request.group_id)?;
         let timeouts = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
@@ -188,7 +189,7 @@ impl<R> Coordinator<R> {
             return Err(Error::InvalidSessionTimeout);
         }
         let too_long = |text: &str| text.len() > MAX_STRING_BYTES;
-        // A member id is made of one of them, a dash and 36 characters.
+        // A member id is this prefix, a dash and a 36-character UUID.
         let prefix = request.group_instance_id.as_ref().unwrap_or(&request.client_id);
         if prefix.len() > MAX_STRING_BYTES - 37
             || too_long(&request.client_id)
@@ -213,7 +214,7 @@ impl<R> Coordinator<R> {
         self.add_group(group_id, |id| Group::Classic(classic::Group::new(id, time_of_day_ms)))
     }
 
-    /// Adds a group of an id that none has, if there is room.
+    /// Adds a group with an unused id, unless the group limit is reached.
     fn add_group(&mut self, group_id: &str, make: impl FnOnce(Arc<str>) -> Group<R>) -> Result<(), Error> {
         if self.groups.len() >= MAX_GROUPS {
             return Err(Error::CoordinatorNotAvailable);
@@ -223,13 +224,13 @@ impl<R> Coordinator<R> {
         Ok(())
     }
 
-    /// `classic`, `consumer`, `share` or `streams`; nothing if there is no such group.
+    /// Returns `classic`, `consumer`, `share` or `streams`, or `None` if the group does not exist.
     #[must_use]
     pub fn kind_of(&self, group_id: &str) -> Option<&'static str> {
         self.groups.get(group_id).map(|slot| slot.group.kind())
     }
 
-    /// SyncGroup. The answer is a [`Response::Sync`].
+    /// Handles SyncGroup. The response is a [`Response::Sync`].
     pub fn sync(&mut self, request: SyncRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.resume_copy(&request.group_id, now_ms, effects);
         let known = check_group_id(&request.group_id).and_then(|()| {
@@ -249,10 +250,10 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Heartbeat. It has no effects but on the member's session.
+    /// Handles Heartbeat, which only affects the member's session.
     ///
     /// # Errors
-    /// What the member is to be told.
+    /// Returns the error for the heartbeat response.
     pub fn heartbeat(&mut self, request: &HeartbeatRequest, now_ms: i64) -> Result<(), Error> {
         check_group_id(&request.group_id)?;
         self.resume_copy(&request.group_id, now_ms, &mut Effects::default());
@@ -267,17 +268,17 @@ impl<R> Coordinator<R> {
             }
             Group::Share(_) | Group::Streams(_) => Err(Error::UnknownMemberId),
         };
-        // Hardly ever: a session that began anew ends later than it would have.
+        // This is rare, because renewing a session moves its deadline later.
         if slot.scheduled_ms.is_none_or(|scheduled_ms| slot.group.wake_at_ms() < scheduled_ms) {
             self.reschedule(&request.group_id);
         }
         result
     }
 
-    /// LeaveGroup. The answer names the members in the order of the request.
+    /// Handles LeaveGroup. The results are in request order.
     ///
     /// # Errors
-    /// What is wrong with the group, rather than with one member.
+    /// Returns errors that apply to the whole group instead of one member.
     pub fn leave(
         &mut self,
         group_id: &str,
@@ -299,7 +300,7 @@ impl<R> Coordinator<R> {
         Ok(members.into_iter().map(unknown).collect())
     }
 
-    /// DeleteGroups, one group. The answer is a [`Response::DeleteGroup`].
+    /// Handles DeleteGroups for one group. The response is a [`Response::DeleteGroup`].
     pub fn delete_group(&mut self, group_id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.resume_copy(group_id, now_ms, effects);
         let Some(slot) = self.groups.get(group_id) else {
@@ -314,13 +315,13 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// DescribeGroups, one group; nothing if there is none of the classic protocol.
+    /// Handles DescribeGroups for one group. Returns `None` if there is no such classic group.
     #[must_use]
     pub fn describe(&self, group_id: &str) -> Option<Description> {
         self.group(group_id).map(classic::Group::describe)
     }
 
-    /// ListGroups, in no order.
+    /// Lists the groups for ListGroups, in arbitrary order.
     pub fn list(&self) -> impl Iterator<Item = GroupListing> {
         self.groups.iter().map(|(group_id, slot)| {
             let kind = slot.group.kind();
@@ -335,7 +336,7 @@ impl<R> Coordinator<R> {
         })
     }
 
-    /// One group of the classic protocol, if it exists.
+    /// Returns a classic group, if it exists.
     #[must_use]
     pub fn group(&self, group_id: &str) -> Option<&classic::Group<R>> {
         match &self.groups.get(group_id)?.group {
@@ -344,37 +345,37 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Puts other settings in force.
+    /// Replaces the configuration.
     pub fn set_config(&mut self, config: Arc<Config>) {
         self.config = config;
     }
 
-    /// Says by how much the day's clock is ahead of the one that sessions go by. The latter may stand still while the
-    /// machine is suspended; what is kept in the log has the day's time.
+    /// Sets how far the wall clock is ahead of the monotonic clock that times sessions. The monotonic clock
+    /// may stop while the machine is suspended, and timestamps in the log use the wall clock.
     pub fn set_ahead(&mut self, ahead_ms: i64) {
         self.ahead_ms = ahead_ms;
     }
 
-    /// Whether there are no groups.
+    /// Returns whether there are no groups.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    /// How many groups there are.
+    /// Returns the number of groups.
     #[must_use]
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// When [`Self::tick`] is to be called next, in milliseconds since the epoch.
+    /// Returns when to call [`Self::tick`] next, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn next_deadline(&self) -> i64 {
         let group = self.timers.first().map_or(i64::MAX, |(deadline_ms, _)| *deadline_ms);
         group.min(self.cleanup_at_ms).min(self.writes.next_deadline())
     }
 
-    /// Does what is due: sessions and rebalances that end, requests that have waited too long, expiry.
+    /// Handles expired deadlines: session, rebalance and request timeouts, and offset expiry.
     pub fn tick(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         self.writes.time_out(now_ms, effects);
         let mut due = Vec::new();
@@ -393,7 +394,8 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Lets a group do something, and then everything that follows from it. Nothing if there is no such group.
+    /// Runs `action` on a group, then submits its effects and reschedules it. Returns `None` if the group
+    /// does not exist.
     fn run<T>(
         &mut self,
         group_id: &str,
@@ -406,7 +408,7 @@ impl<R> Coordinator<R> {
         let topics = self.topics.as_ref();
         let mut cx = Context { config: &self.config, now_ms, ahead_ms: self.ahead_ms, topics, out: &mut out };
         let result = action(slot, &mut cx);
-        // Without an initial delay, a rebalance is due the moment it begins.
+        // Without an initial delay, a rebalance is due as soon as it starts.
         if slot.wake_at_ms() <= now_ms {
             slot.group.tick(&mut cx);
         }
@@ -416,7 +418,7 @@ impl<R> Coordinator<R> {
         Some(result)
     }
 
-    /// Keeps the group's place among the timers and its memory estimate up to date, and forgets a group that came to nothing.
+    /// Updates the group's timer and memory estimate, or drops the group if it is unused.
     fn reschedule(&mut self, group_id: &str) {
         let Some((group_id, slot)) = self.groups.get_key_value(group_id) else { return };
         let group_id = group_id.clone();
@@ -442,7 +444,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// These groups are coordinated here no longer: everyone that waits is told so.
+    /// Shuts down the coordinator and fails all pending requests with `error`.
     #[must_use]
     pub fn unload(self, error: Error) -> Vec<(R, Response)> {
         let mut replies = Vec::new();
@@ -455,7 +457,7 @@ impl<R> Coordinator<R> {
 }
 
 impl<R> Slot<R> {
-    /// Takes back everything that the log says about the group.
+    /// Writes tombstones for the group and its offsets.
     fn delete(&mut self, token: Option<R>, cx: &mut Context<'_, R>) {
         let group_id = self.group.group_id().clone();
         let offsets = self.offsets.keys().into_iter().collect();

@@ -9,38 +9,38 @@ use crate::groups::{Error, share, streams};
 use crate::transactions::{Marker, Producer};
 use crate::{Guard, LogRecord};
 
-/// What the caller has to do after a call: append, answer, and log if it likes.
+/// The output of a group coordinator call: records to append, responses to send and events.
 pub type Effects<R> = crate::Effects<R, Response, Event>;
 
-/// The answer to a request that was given a token.
+/// The response to a request that was submitted with a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Response {
-    /// To JoinGroup.
+    /// The JoinGroup response.
     Join(JoinResponse),
-    /// To SyncGroup.
+    /// The SyncGroup response.
     Sync(SyncResponse),
-    /// To ConsumerGroupHeartbeat.
+    /// The ConsumerGroupHeartbeat response.
     ConsumerHeartbeat(HeartbeatResponse),
-    /// To ShareGroupHeartbeat.
+    /// The ShareGroupHeartbeat response.
     ShareHeartbeat(HeartbeatResponse),
-    /// To AlterShareGroupOffsets and DeleteShareGroupOffsets.
+    /// The AlterShareGroupOffsets or DeleteShareGroupOffsets response.
     ShareOffsets(share::OffsetsResponse),
-    /// To StreamsGroupHeartbeat.
+    /// The StreamsGroupHeartbeat response.
     StreamsHeartbeat(streams::HeartbeatResponse),
-    /// To OffsetCommit.
+    /// The OffsetCommit response.
     Commit(CommitResponse),
-    /// To OffsetDelete.
+    /// The OffsetDelete response.
     DeleteOffsets(DeleteOffsetsResponse),
-    /// To one group of DeleteGroups.
+    /// The DeleteGroups result for one group.
     DeleteGroup(Result<(), Error>),
-    /// To the marker that ends a transaction.
+    /// The result of writing a transaction marker.
     EndTransaction(Result<(), Error>),
-    /// To what is copied from the source of a mirror.
+    /// The result of copying state from a mirror's source.
     Copied(Result<(), Error>),
 }
 
 impl Response {
-    /// The same kind of answer, as a failure of the whole request.
+    /// Returns an error response of the same type.
     pub(crate) fn failed(self, error: Error) -> Self {
         match self {
             Self::Join(response) => Self::Join(JoinResponse::failed(error, response.member_id)),
@@ -58,90 +58,91 @@ impl Response {
     }
 }
 
-/// What happened in a group, one log line each, but for work that the broker has to do.
+/// A group event. Most are only logged, but some ask the broker to do work.
 #[derive(Debug, Clone)]
 pub enum Event {
     /// A rebalance has begun.
     Rebalancing {
-        /// The group.
+        /// The group id.
         group_id: String,
         /// The generation that ends.
         generation_id: i32,
-        /// What caused it.
+        /// The cause of the rebalance.
         reason: &'static str,
         /// The member that caused it, if one did.
         member_id: String,
     },
-    /// A new generation has begun; its leader now assigns.
+    /// A new generation has started, and its leader is computing the assignment.
     Generation {
-        /// The group.
+        /// The group id.
         group_id: String,
         /// The generation.
         generation_id: i32,
-        /// Members in it; none means that the group is empty.
+        /// The number of members.
         members: usize,
     },
     /// The assignment is committed and given to the members.
     Stable {
-        /// The group.
+        /// The group id.
         group_id: String,
         /// The generation.
         generation_id: i32,
     },
-    /// A group of the consumer protocol shares its partitions out anew.
+    /// The group epoch was bumped, which triggers a new assignment.
     Epoch {
-        /// The group.
+        /// The group id.
         group_id: String,
-        /// The epoch that begins.
+        /// The new group epoch.
         epoch: i32,
-        /// Members in it.
+        /// The number of members.
         members: usize,
     },
-    /// The group has gone over to another protocol, with its members.
+    /// The group was converted to another protocol, with its members.
     Converted {
-        /// The group.
+        /// The group id.
         group_id: String,
-        /// `classic` or `consumer`.
+        /// The new protocol: `classic`, `consumer` or `streams`.
         to: &'static str,
     },
-    /// The broker has to do this, and to say so by [`crate::groups::Coordinator::work_done`].
+    /// The broker must run this work and pass the result to [`crate::groups::Coordinator::work_done`].
     Work(Work),
-    /// The broker has to do this, and to say so by [`crate::groups::Coordinator::shares_assigned`].
+    /// The broker must run this assignment and pass the result to
+    /// [`crate::groups::Coordinator::shares_assigned`].
     AssignShares(Arc<share::Assigning>),
-    /// [`crate::groups::Coordinator::take_share_jobs`] has something for share coordinators to do.
+    /// [`crate::groups::Coordinator::take_share_jobs`] has jobs for share coordinators.
     ShareJobsDue,
-    /// A member was taken out of the group.
+    /// A member was removed from the group.
     MemberRemoved {
-        /// The group.
+        /// The group id.
         group_id: String,
-        /// The member.
+        /// The member id.
         member_id: String,
-        /// Why.
+        /// The reason for the removal.
         reason: &'static str,
     },
-    /// A member has taken over the partitions of one that has gone, and no other member has noticed.
+    /// A member took over the partitions of a departed member without a rebalance.
     Succeeded {
-        /// The group.
+        /// The group id.
         group_id: String,
-        /// The member.
+        /// The id of the new member.
         member_id: String,
-        /// The one that has gone.
+        /// The id of the departed member.
         predecessor: String,
     },
-    /// Offsets were found to be past their retention.
+    /// Committed offsets have expired.
     OffsetsExpired {
-        /// The group.
+        /// The group id.
         group_id: String,
-        /// How many.
+        /// The number of expired offsets.
         count: usize,
     },
 }
 
-/// What a group asks of its coordinator: effects that are not numbered yet.
+/// The effects of a group operation, before the coordinator assigns write ids.
 #[derive(Debug)]
 pub(crate) struct Outbox<R> {
     pub(crate) replies: Vec<(R, Response)>,
-    /// Answers that wait until all that their group has written is committed.
+    /// Responses that wait until all of their group's writes are committed.
     pub(crate) held: Vec<(Arc<str>, R, Response)>,
     pub(crate) writes: VecDeque<Submission<R>>,
     pub(crate) events: Vec<Event>,
@@ -158,7 +159,7 @@ impl<R> Outbox<R> {
         self.replies.push((token, response));
     }
 
-    /// Answers with what the group knows now, which may not be committed yet.
+    /// Queues a response that depends on group state that may not be committed yet.
     pub(crate) fn reply_when_committed(&mut self, group_id: &Arc<str>, token: R, response: Response) {
         self.held.push((group_id.clone(), token, response));
     }
@@ -168,13 +169,13 @@ impl<R> Outbox<R> {
     }
 }
 
-/// Records of one group to write, and what then happens.
+/// Records of one group to write, and the action to run when they are committed.
 #[derive(Debug)]
 pub(crate) struct Submission<R> {
     pub(crate) group_id: Arc<str>,
     pub(crate) records: Vec<Record>,
     pub(crate) completion: Completion<R>,
-    /// What they are in a transaction.
+    /// The write's role in a transaction.
     pub(crate) part: Option<Part>,
 }
 
@@ -184,28 +185,28 @@ impl<R> Submission<R> {
     }
 }
 
-/// What a write is in a transaction.
+/// The role of a write in a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Part {
-    /// Offsets that count once it is committed.
+    /// Offsets that take effect when the transaction commits.
     Offsets(Producer, Guard),
-    /// Its end.
+    /// The commit or abort marker.
     End(Marker),
 }
 
-/// What happens once a write is committed.
+/// The action to run when a write is committed.
 #[derive(Debug)]
 pub(crate) enum Completion<R> {
-    /// Nothing: the group goes on without waiting.
+    /// No action.
     None,
-    /// The request is answered.
+    /// Send the response.
     Reply(R, Response),
-    /// A generation's assignment is given to its members.
+    /// Distribute the generation's assignment.
     Assignment(crate::groups::classic::AssignmentWrite),
-    /// A static member under a new member id is answered.
+    /// Respond to a static member that rejoined with a new member id.
     StaticMember(crate::groups::classic::StaticMemberWrite),
-    /// Share coordinators may do this now.
+    /// Release the job to the share coordinators.
     ShareJob(Arc<share::StateJob>),
-    /// The group is gone, and the request, if there is one, is answered.
+    /// Drop the group and respond to the request, if any.
     GroupDeleted(Option<R>),
 }

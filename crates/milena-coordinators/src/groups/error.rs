@@ -2,25 +2,25 @@ use std::fmt;
 
 use crate::Unavailable;
 
-/// What a group request can fail with. The discriminants are Kafka's error codes (protocol guide).
+/// An error of a group request. The discriminants are Kafka's error codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i16)]
 pub enum Error {
-    /// Something that should not happen did, such as a record that its format cannot hold.
+    /// An unexpected failure, such as a record that cannot be encoded.
     UnknownServerError = -1,
-    /// The topic or partition does not exist, or is not the one that was named by id.
+    /// The topic or partition does not exist, or the topic id does not match.
     UnknownTopicOrPartition = 3,
     /// The metadata of a committed offset is longer than `offset.metadata.max.bytes`.
     OffsetMetadataTooLarge = 12,
     /// The group's state is not loaded yet.
     CoordinatorLoadInProgress = 14,
-    /// No coordinator can answer now; the client asks again.
+    /// No coordinator is available. The client retries.
     CoordinatorNotAvailable = 15,
     /// Another broker coordinates the group.
     NotCoordinator = 16,
-    /// The member's generation is not the group's.
+    /// The member's generation is not the current generation.
     IllegalGeneration = 22,
-    /// The member shares no protocol, or not the protocol type, with the others.
+    /// The member's protocol type or protocols are incompatible with the other members.
     InconsistentGroupProtocol = 23,
     /// The group id is empty or too long.
     InvalidGroupId = 24,
@@ -28,11 +28,11 @@ pub enum Error {
     UnknownMemberId = 25,
     /// The session timeout is outside the configured bounds.
     InvalidSessionTimeout = 26,
-    /// The group rebalances; the member joins again.
+    /// The group is rebalancing, and the member must rejoin.
     RebalanceInProgress = 27,
-    /// The client has no right to a topic.
+    /// The client is not authorized to access a topic.
     TopicAuthorizationFailed = 29,
-    /// The client has no right to the group.
+    /// The client is not authorized to access the group.
     GroupAuthorizationFailed = 30,
     /// The request is in a version that members of the consumer protocol must not use.
     UnsupportedVersion = 35,
@@ -44,7 +44,7 @@ pub enum Error {
     NonEmptyGroup = 68,
     /// There is no such group.
     GroupIdNotFound = 69,
-    /// The member joins again with the member id in the answer (KIP-394).
+    /// The member must rejoin with the member id in the response (KIP-394).
     MemberIdRequired = 79,
     /// The group has as many members as `group.max.size` allows.
     GroupMaxSizeReached = 81,
@@ -52,30 +52,30 @@ pub enum Error {
     FencedInstanceId = 82,
     /// The group is subscribed to the topic whose offset is to be deleted.
     GroupSubscribedToTopic = 86,
-    /// The offset has a commit under way (KIP-447).
+    /// The offset has a pending commit (KIP-447).
     UnstableOffsetCommit = 88,
-    /// The member has to give up all that it has and join again (KIP-848).
+    /// The member must abandon all its partitions and rejoin (KIP-848).
     FencedMemberEpoch = 110,
-    /// Another member that has not left has the instance id.
+    /// The instance id is still in use by another member.
     UnreleasedInstanceId = 111,
-    /// There is no such assignor here.
+    /// The assignor is not supported.
     UnsupportedAssignor = 112,
-    /// The member commits or fetches offsets in an epoch that is not its own.
+    /// The member epoch in an offset commit or fetch is not current.
     StaleMemberEpoch = 113,
-    /// What a member subscribes to is no regular expression.
+    /// The subscription's regular expression is invalid.
     InvalidRegularExpression = 128,
-    /// No topics would fit the topology of a Streams application.
+    /// The Streams topology is invalid, regardless of which topics exist.
     StreamsInvalidTopology = 130,
 }
 
 impl Error {
-    /// Kafka's error code.
+    /// Returns the Kafka error code.
     #[must_use]
     pub fn code(self) -> i16 {
         self as i16
     }
 
-    /// What another cluster's error is here, where it can be of offsets or of a member that leaves; none for 0.
+    /// Maps another cluster's error code from an offset or LeaveGroup response. Returns `None` for 0.
     #[must_use]
     pub fn from_code(code: i16) -> Option<Self> {
         let known = [

@@ -1,11 +1,11 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka writes them.
 //!
-//! A key begins with a 16-bit version that tells what the record is about: 0 and 1 a committed offset, 2 the
-//! metadata of a classic group, 3 to 8 and 16 a group of the consumer protocol, 10 to 15 a share group, 17 and above a
-//! Streams group. A value begins with the version of
-//! its own format; a record without a value takes back what its key names. The formats are the schemas
-//! `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`, `GroupMetadataValue`, `ConsumerGroup…`, `ShareGroup…` and
-//! `StreamsGroup…` of Kafka.
+//! A key starts with a 16-bit version that identifies the record type: 0 and 1 for a committed offset, 2 for
+//! a classic group, 3 to 8 and 16 for a consumer-protocol group, 10 to 15 for a share group, and 17 and above
+//! for a Streams group. A value starts with its own format version. A record without a value is a tombstone.
+//!
+//! The formats are Kafka's schemas `OffsetCommitKey`, `OffsetCommitValue`, `GroupMetadataKey`,
+//! `GroupMetadataValue`, `ConsumerGroup…`, `ShareGroup…` and `StreamsGroup…`.
 
 mod assignment;
 pub(crate) mod codec;
@@ -40,42 +40,42 @@ const GROUP_KEY: i16 = 2;
 /// One record of `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// An offset is committed, or taken back.
+    /// A committed offset or its tombstone.
     Offset {
-        /// Whose offset, and of what.
+        /// The group, topic and partition.
         key: OffsetKey,
-        /// The offset, or nothing for a tombstone.
+        /// The offset, or `None` for a tombstone.
         value: Option<OffsetValue>,
     },
-    /// A classic group has this generation, or is deleted.
+    /// A generation of a classic group, or its tombstone.
     Group {
-        /// The group.
+        /// The group id.
         group_id: Arc<str>,
-        /// The generation, or nothing for a tombstone.
+        /// The generation, or `None` for a tombstone.
         value: Option<GroupValue>,
     },
-    /// Something about a group of the consumer protocol.
+    /// A record of a consumer-protocol group.
     Consumer {
-        /// The group.
+        /// The group id.
         group_id: Arc<str>,
-        /// What the record says of it.
+        /// The decoded record.
         record: ConsumerRecord,
     },
-    /// Something about a share group.
+    /// A record of a share group.
     Share {
-        /// The group.
+        /// The group id.
         group_id: Arc<str>,
-        /// What the record says of it.
+        /// The decoded record.
         record: ShareRecord,
     },
-    /// Something about a Streams group.
+    /// A record of a Streams group.
     Streams {
-        /// The group.
+        /// The group id.
         group_id: Arc<str>,
-        /// What the record says of it.
+        /// The decoded record.
         record: StreamsRecord,
     },
-    /// A record of a kind that this coordinator does not keep. It is left alone.
+    /// A record of an unknown type, which the coordinator ignores.
     Unknown {
         /// The version in its key.
         key_version: i16,
@@ -83,7 +83,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The record as it stands in the log.
+    /// Encodes the record.
     ///
     /// # Errors
     /// A string, list or byte field is longer than its format can hold, or the record is unknown.
@@ -111,7 +111,7 @@ impl Record {
     /// Reads a record of the log.
     ///
     /// # Errors
-    /// The key or value is cut short, is no valid text, or has an unknown version where the version matters.
+    /// The key or value is truncated, has invalid UTF-8, or has an unsupported value version.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(key);
         match reader.i16()? {

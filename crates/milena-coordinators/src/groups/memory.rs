@@ -1,5 +1,5 @@
-//! Estimates of the memory of group state, in bytes. They are updated on every request, so they must not visit every member:
-//! the members of a group are alike, and the first stands for all.
+//! Memory estimates for group state, in bytes. They are updated on every request, so they must not visit
+//! every member. The members of a group are similar, so the first member represents all of them.
 
 use super::classic::Protocol;
 

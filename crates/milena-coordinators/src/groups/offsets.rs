@@ -1,4 +1,4 @@
-//! Offsets that groups have committed.
+//! Committed offsets.
 
 mod expiry;
 mod requests;

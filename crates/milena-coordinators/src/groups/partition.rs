@@ -1,12 +1,12 @@
-/// The partition of `__consumer_offsets` that a group belongs to, of `partitions` in all.
+/// Returns the partition of `__consumer_offsets` that owns a group.
 ///
-/// Kafka's rule: the hash code that Java gives the string, which counts in UTF-16 units, made non-negative,
-/// modulo the number of partitions. Without partitions the answer is 0.
+/// As in Kafka, this is the absolute value of Java's `String.hashCode()` (over UTF-16 units) modulo
+/// `partitions`. Returns 0 if there are no partitions.
 #[must_use]
 pub fn partition_for(group_id: &str, partitions: i32) -> i32 {
     let hash =
         group_id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    // The one value whose absolute value is no i32 becomes 0, as in Kafka.
+    // `i32::MIN` has no absolute value and maps to 0, as in Kafka.
     hash.checked_abs().unwrap_or(0).checked_rem(partitions).unwrap_or(0)
 }
 

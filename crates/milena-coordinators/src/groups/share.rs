@@ -1,15 +1,16 @@
-//! Share groups (KIP-932): several members may have one partition, and its leader hands the records out among them.
+//! Share groups (KIP-932): several members can be assigned the same partition, and its leader distributes the
+//! records.
 //!
 //! ```text
-//!   a member joins, leaves, subscribes to something else; topics change
+//!   membership, subscriptions or topics change
 //!        |
-//!        v             share coordinators write a first             an assignor,        each member's
-//!   group epoch + 1 -- state for partitions that have none --> at work elsewhere --> next heartbeat
+//!        v               share coordinators initialize       assignor           each member's
+//!   group epoch + 1 ---> the state of new partitions ---> (other thread) ---> next heartbeat
 //! ```
 //!
-//! Members give nothing up before others get it, so a member has its target with its next heartbeat. The group keeps no
-//! offsets: it only knows which partitions have a state in `__share_group_state`, and has that written, reset and deleted
-//! (`jobs`). No member gets a partition without one.
+//! There is no revocation, so a member gets its target assignment with its next heartbeat. The group stores
+//! no offsets. It tracks which partitions have state in `__share_group_state`, and asks share coordinators to
+//! initialize, reset and delete that state (`jobs`). A partition without state is never assigned.
 
 mod assignor;
 mod heartbeat;
@@ -35,21 +36,22 @@ use crate::groups::log::{Partitions, Record, ShareRecord};
 use crate::groups::offsets::{CommitRequest, ExpiryBase};
 use crate::groups::{Error, Timeouts};
 
-/// Records that are written at a time.
+/// Maximum number of records per batch.
 const MAX_RECORDS: usize = 1_000;
-/// A deadline that never comes.
+/// A deadline that never expires.
 const NEVER: i64 = i64::MAX;
 
-/// Settings of share groups, under Kafka's names, with Kafka's defaults.
+/// The configuration of share groups, with Kafka's names and defaults.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// `group.share.session.timeout.ms`, `group.share.heartbeat.interval.ms` and `group.share.assignment.interval.ms`.
     pub timeouts: Timeouts,
-    /// Those of groups that have settings of their own, by group id.
+    /// Per-group overrides of `timeouts`, by group id.
     pub timeouts_by_group: HashMap<String, Timeouts>,
-    /// `group.share.max.size`: members of one group.
+    /// `group.share.max.size`: the maximum number of members per group.
     pub max_size: usize,
-    /// `group.share.initialize.retry.interval.ms`: a first state that was not written is tried again so soon at the latest.
+    /// `group.share.initialize.retry.interval.ms`: the maximum delay before a failed state initialization is
+    /// retried.
     pub initialize_retry_ms: i64,
 }
 
@@ -66,23 +68,23 @@ impl Default for Config {
 pub(crate) struct Group<R> {
     group_id: Arc<str>,
     state: State,
-    /// When each member's session ends.
+    /// The session deadline of each member.
     sessions: BTreeMap<Arc<str>, i64>,
-    /// Heartbeats that are answered once there are targets.
+    /// Heartbeats that wait for the target assignment.
     waiting: Vec<Waiting<R>>,
-    /// What the assignor is at work on.
+    /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
-    /// When partitions were shared out last.
+    /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
-    /// What share coordinators are doing for the group: one thing at a time.
+    /// The running share coordinator job. A group has at most one.
     running: Option<Running<R>>,
-    /// No job that was handed out, by this coordinator or an earlier one, has a higher state epoch.
+    /// An upper bound on the state epoch of all jobs issued by this or an earlier coordinator.
     last_job_epoch: i32,
-    /// From when on it is worth looking for partitions that members want and that have no state.
+    /// Earliest time to check for subscribed partitions without state.
     initialize_at_ms: i64,
-    /// The topics, by their version, that the group's epoch goes by.
+    /// The topic metadata version that the group epoch is based on.
     seen_topics: Option<u64>,
-    /// No deadline of the group is earlier than this.
+    /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     is_dead: bool,
 }
@@ -93,7 +95,7 @@ impl<R> Group<R> {
         self.state.memory_bytes()
     }
 
-    /// A group as the log tells of it; a new one where it says nothing.
+    /// Creates a group from replayed state, which is empty for a new group.
     pub(crate) fn new(group_id: Arc<str>, state: State) -> Self {
         Self {
             group_id,
@@ -119,12 +121,13 @@ impl<R> Group<R> {
         self.state.members.is_empty()
     }
 
-    /// Whether nothing would be lost if the group were forgotten.
+    /// Returns whether the group can be dropped from memory without losing state.
     pub(crate) fn is_unused(&self) -> bool {
         self.state.is_gone() && self.waiting.is_empty() && self.running.is_none()
     }
 
-    /// Share groups do not expire, as in Kafka: what was acknowledged would come again.
+    /// Returns false. As in Kafka, share groups never expire, because acknowledged records would be
+    /// redelivered.
     pub(crate) fn is_deletable(&self) -> bool {
         false
     }
@@ -133,7 +136,7 @@ impl<R> Group<R> {
         None
     }
 
-    /// A share group is no group to those that commit offsets.
+    /// Rejects every offset commit, as if the group did not exist.
     pub(crate) fn validate_commit(&self, _: &CommitRequest, _: bool) -> Result<(), Error> {
         Err(Error::GroupIdNotFound)
     }
@@ -142,12 +145,12 @@ impl<R> Group<R> {
         Err(Error::GroupIdNotFound)
     }
 
-    /// Whether the group may be deleted, or its offsets changed.
+    /// Checks whether the group may be deleted or its offsets changed.
     pub(crate) fn validate_delete(&self) -> Result<(), Error> {
         match () {
             () if self.is_dead => Err(Error::GroupIdNotFound),
             () if !self.is_empty() => Err(Error::NonEmptyGroup),
-            // Clients ask again.
+            // Clients retry this error.
             () if self.running.is_some() => Err(Error::CoordinatorLoadInProgress),
             () => Ok(()),
         }
@@ -157,7 +160,7 @@ impl<R> Group<R> {
         self.state.subscriptions().any(|topics| topics.contains(topic))
     }
 
-    /// Kafka's name of the group's state.
+    /// Returns Kafka's name for the group's state.
     pub(crate) fn state_name(&self) -> &'static str {
         match () {
             () if self.is_dead => "Dead",
@@ -166,7 +169,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// The group as ShareGroupDescribe shows it.
+    /// Describes the group for ShareGroupDescribe.
     pub(crate) fn describe(&self) -> Description {
         let members = self.state.members.iter().map(|(id, member)| DescribedMember {
             member_id: id.to_string(),
@@ -182,36 +185,36 @@ impl<R> Group<R> {
         }
     }
 
-    /// The partitions that have a state.
+    /// Returns the partitions with initialized state.
     pub(crate) fn initialized(&self) -> Partitions {
         let topics = self.state.partitions.iter().flat_map(|partitions| &partitions.initialized);
         topics.map(|(topic_id, (_, partitions))| (*topic_id, partitions.clone())).collect()
     }
 
-    /// No member may join any more. Returns what takes the group out of the log.
+    /// Marks the group as being deleted, which rejects further joins. Returns its tombstones.
     pub(crate) fn delete(&mut self) -> Vec<Record> {
         self.is_dead = true;
         self.records(self.state.tombstones())
     }
 
-    /// Everyone that waits is told why there is no answer here.
+    /// Fails all pending requests with `error`.
     pub(crate) fn unload(mut self, error: Error, replies: &mut Vec<(R, Response)>) {
         replies.extend(self.running.as_mut().and_then(|running| running.give_up(error)));
         let failed = |waiting: Waiting<R>| (waiting.token, Response::ShareHeartbeat(Err(error.into())));
         replies.extend(self.waiting.into_iter().map(failed));
     }
 
-    /// When [`Self::tick`] is next of use.
+    /// Returns when [`Self::tick`] must run next.
     pub(crate) fn wake_at_ms(&self) -> i64 {
         self.wake_at_ms
     }
 
-    /// Makes sure that the group is looked after at `deadline_ms`.
+    /// Schedules a tick no later than `deadline_ms`.
     fn arm(&mut self, deadline_ms: i64) {
         self.wake_at_ms = self.wake_at_ms.min(deadline_ms);
     }
 
-    /// The log has been read: members have a whole session to find this coordinator.
+    /// Finishes loading, and gives every member a full session timeout to find this coordinator.
     pub(crate) fn loaded(&mut self, cx: &Context<'_, R>) {
         let members: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
         for id in members {
@@ -219,11 +222,11 @@ impl<R> Group<R> {
         }
     }
 
-    /// Does what is due.
+    /// Handles expired deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_, R>) {
         let ended = self.sessions.iter().filter(|(_, ends_ms)| **ends_ms <= cx.now_ms);
         let ended: Vec<Arc<str>> = ended.map(|(id, _)| id.clone()).collect();
-        self.remove_members(&ended, "its session has ended", cx);
+        self.remove_members(&ended, "session timed out", cx);
         if let Some(running) = self.running.as_mut().filter(|running| running.deadline_ms() <= cx.now_ms) {
             cx.out.replies.extend(running.give_up(Error::CoordinatorNotAvailable));
         }
@@ -240,13 +243,13 @@ impl<R> Group<R> {
         config.timeouts_by_group.get(&*self.group_id).copied().unwrap_or(config.timeouts)
     }
 
-    /// Changes the group, and keeps the record for the log.
+    /// Applies a record in memory and adds it to `records` for writing.
     fn put(&mut self, record: ShareRecord, records: &mut Vec<ShareRecord>) {
         self.state.apply(record.clone());
         records.push(record);
     }
 
-    /// Has records written. What is answered later waits for them, too.
+    /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, records: &[ShareRecord], cx: &mut Context<'_, R>) {
         for records in records.chunks(MAX_RECORDS) {
             cx.out.write(self.group_id.clone(), self.records(records.to_vec()), Completion::None);

@@ -1,12 +1,14 @@
-//! Streams groups (KIP-1071): members bring their application's topology, and the coordinator assigns its tasks.
+//! Streams groups (KIP-1071): members send their application's topology, and the coordinator assigns its
+//! tasks.
 //!
 //! ```text
-//!   topology + topics --`layout`--> tasks --`assignor`, `warmup`--> targets --`reconcile`--> what members have
+//!   topology + topics --`layout`--> tasks --`assignor`, `warmup`--> targets --`reconcile`--> current assignment
 //! ```
 //!
-//! Epochs are those of the consumer protocol: the group's, that of the targets, and each member's. Tasks are assigned when
-//! a heartbeat finds that they must be, in a thread of their own, and the heartbeat waits for that (`answer`). A member gets a
-//! task only when no other member runs it, and no other thread of its process has the task's state directory.
+//! The epochs are the same as in the consumer protocol: group, target assignment and member. When a heartbeat
+//! finds the assignment outdated, the assignor runs on another thread and the heartbeat waits for it
+//! (`response`). A member gets a task only when no other member runs it and no other thread of its process
+//! holds the task's state directory.
 
 mod answer;
 mod assignment;
@@ -44,36 +46,36 @@ use crate::groups::effects::{Completion, Response};
 use crate::groups::log::Record;
 use crate::groups::log::streams::StreamsRecord;
 
-/// Records that are written at a time.
+/// Maximum number of records per batch.
 const MAX_RECORDS: usize = 1_000;
 
-/// One Streams group. All but `state` is gone when its coordinator moves, and comes back with the members' heartbeats.
+/// A Streams group. Only `state` survives a coordinator move. The rest is rebuilt from heartbeats.
 #[derive(Debug)]
 pub struct Group<R> {
     group_id: Arc<str>,
     state: State,
     sessions: BTreeMap<Arc<str>, Session>,
-    /// Heartbeats that are answered once there are targets.
+    /// Heartbeats that wait for the target assignment.
     waiting: Vec<Waiting<R>>,
-    /// What the assignor is at work on.
+    /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
-    /// What the topology came to with the topics that were seen last.
+    /// The topology, resolved against the latest topic snapshot.
     layout: Option<Arc<Layout>>,
-    /// Until when a group that was empty waits for more members.
+    /// End of the initial rebalance delay.
     delayed_until_ms: i64,
-    /// The member that has asked the whole application to stop.
+    /// The member that requested an application shutdown.
     shutdown_by: Option<String>,
-    /// Rises when endpoints or their partitions change.
+    /// Incremented when endpoints or their partitions change.
     endpoints_epoch: i32,
-    /// When missing topics are next to be made.
+    /// Earliest time for the next attempt to create missing topics.
     creation_due_ms: i64,
-    /// The topology's processors, for people to look at (KIP-1331).
+    /// The human-readable topology description (KIP-1331).
     description: Option<Bytes>,
-    /// When a member is next asked for them.
+    /// Earliest time to ask a member for the description again.
     description_due_ms: i64,
-    /// How long the last one was given.
+    /// The current backoff between description requests, in milliseconds.
     description_wait_ms: i64,
-    /// No deadline of the group is earlier than this.
+    /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     is_dead: bool,
 }
@@ -84,7 +86,7 @@ impl<R> Group<R> {
         self.state.memory_bytes() + self.description.as_ref().map_or(0, Bytes::len)
     }
 
-    /// A group as the log tells of it; a new one where it says nothing.
+    /// Creates a group from replayed state, which is empty for a new group.
     pub(crate) fn new(group_id: Arc<str>, state: State) -> Self {
         Self {
             group_id,
@@ -105,7 +107,6 @@ impl<R> Group<R> {
         }
     }
 
-    /// The group's id.
     pub(crate) fn group_id(&self) -> &Arc<str> {
         &self.group_id
     }
@@ -114,37 +115,37 @@ impl<R> Group<R> {
         self.state.members.is_empty()
     }
 
-    /// Whether nothing would be lost if the group were forgotten.
+    /// Returns whether the group can be dropped from memory without losing state.
     pub(crate) fn is_unused(&self) -> bool {
         self.state.is_gone() && self.waiting.is_empty()
     }
 
-    /// Whether clean-up may take the group away.
+    /// Returns whether cleanup may delete the group.
     pub(crate) fn is_deletable(&self) -> bool {
         self.is_empty() && !self.is_unused() && !self.is_dead
     }
 
-    /// The deletion begins: no member may join any more. Returns what takes the group out of the log.
+    /// Marks the group as being deleted, which rejects further joins. Returns its tombstones.
     pub(crate) fn delete(&mut self) -> Vec<Record> {
         self.is_dead = true;
         self.state.tombstones().into_iter().map(|record| self.record(record)).collect()
     }
 
-    /// Every request that waits is told why there is no answer here.
+    /// Fails all pending requests with `error`.
     pub(crate) fn unload(self, error: Error, replies: &mut Vec<(R, Response)>) {
         let failed = |waiting: Waiting<R>| (waiting.token, Response::StreamsHeartbeat(Err(error.into())));
         replies.extend(self.waiting.into_iter().map(failed));
     }
 
-    /// Changes the group, and keeps the record for the log.
+    /// Applies a record in memory and adds it to `records` for writing.
     fn put(&mut self, record: StreamsRecord, records: &mut Vec<Record>) {
         self.state.apply(record.clone());
         records.push(self.record(record));
     }
 
-    /// Has records written. What is answered later waits for them, too.
+    /// Submits records for writing. Later responses of this group wait for them.
     fn write(&self, mut records: Vec<Record>, cx: &mut Context<'_, R>) {
-        // A group's targets may be more than a batch can take. What they mean is said by the last record alone.
+        // The targets may not fit in one batch. Splitting is safe, because only the last record makes them take effect.
         while !records.is_empty() {
             let rest = records.split_off(records.len().min(MAX_RECORDS));
             cx.out.write(self.group_id.clone(), records, Completion::None);

@@ -1,36 +1,36 @@
-//! What consumers say of the records that they have.
+//! Acknowledgements from share consumers.
 
 use std::ops::Range;
 
 use super::{Cause, Limits, RecordState, SharePartition};
 
-/// What a consumer says of a record. The discriminants are the protocol's.
+/// The type of an acknowledgement. The discriminants are the wire values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeType {
-    /// There is no record for consumers at that offset.
+    /// The offset has no consumer record.
     Gap = 0,
-    /// It is processed.
+    /// The record was processed.
     Accept = 1,
-    /// It is to be delivered again.
+    /// The record should be redelivered.
     Release = 2,
-    /// It cannot be processed.
+    /// The record cannot be processed.
     Reject = 3,
     /// The consumer needs more time (KIP-1222).
     Renew = 4,
 }
 
 impl AcknowledgeType {
-    /// All, by their numbers.
+    /// All types, indexed by wire value.
     pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
 }
 
-/// Why acknowledgements are refused, in Kafka's words. None of them counts then.
+/// An error that rejects all acknowledgements of a request for a partition. The messages follow Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AcknowledgeError {
-    /// They are malformed, or name records that were never delivered.
+    /// The acknowledgements are malformed or refer to records that were never delivered.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// The consumer does not have the records: their lock has ended, mostly.
+    /// The consumer does not hold the records, usually because the lock has expired.
     #[error("{0}")]
     InvalidRecordState(&'static str),
 }
@@ -38,16 +38,16 @@ pub enum AcknowledgeError {
 /// The acknowledgements of one request for one partition.
 #[derive(Debug, Clone, Default)]
 pub struct Acknowledgements {
-    /// They rise and do not overlap.
+    /// Ascending, disjoint offset ranges.
     offsets: Vec<Range<i64>>,
     types: Vec<AcknowledgeType>,
 }
 
 impl Acknowledgements {
-    /// Adds a batch as the protocol has it: with one type for all its offsets, or one for each.
+    /// Adds an acknowledgement batch, which has one type for all its offsets or one type per offset.
     ///
     /// # Errors
-    /// It is malformed, or does not follow those before.
+    /// The batch is malformed or does not come after the previous batches.
     pub fn push(
         &mut self,
         first: i64,
@@ -57,7 +57,7 @@ impl Acknowledgements {
     ) -> Result<(), AcknowledgeError> {
         let invalid = AcknowledgeError::InvalidRequest;
         if first < self.offsets.last().map_or(0, |before| before.end) || last < first || last == i64::MAX {
-            return Err(invalid("Acknowledgement batches must rise, and must not overlap."));
+            return Err(invalid("Acknowledgement batches must be ascending and must not overlap."));
         }
         if types.len() != 1 && usize::try_from(last - first + 1) != Ok(types.len()) {
             return Err(invalid("An acknowledgement batch needs one type, or one for each offset."));
@@ -79,17 +79,17 @@ impl Acknowledgements {
         Ok(())
     }
 
-    /// Offsets, and what is said of them.
+    /// Returns the offset ranges with their acknowledgement types.
     pub fn iter(&self) -> impl Iterator<Item = (&Range<i64>, AcknowledgeType)> {
         self.offsets.iter().zip(self.types.iter().copied())
     }
 }
 
 impl SharePartition {
-    /// Takes a consumer's acknowledgements, all or none. Those of records before the start offset are passed over.
+    /// Applies a consumer's acknowledgements atomically. Ignores offsets before the start offset.
     ///
     /// # Errors
-    /// The consumer does not have all of the records.
+    /// The consumer does not hold all of the records.
     pub fn acknowledge(
         &mut self,
         member_id: &str,

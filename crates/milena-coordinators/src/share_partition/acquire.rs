@@ -1,17 +1,17 @@
-//! Which records a consumer gets.
+//! Selection of the records that a consumer acquires.
 
 use std::{ops::Range, sync::Arc};
 
 use super::{Limits, RecordState, Run, SharePartition};
 
-/// What a consumer asks for.
+/// The limits of a share fetch.
 #[derive(Debug, Clone, Copy)]
 pub struct Wish {
-    /// So many records.
+    /// Maximum number of records to acquire.
     pub max_records: i64,
-    /// New records are handed out in spans of about so many.
+    /// Approximate number of records per span of new records.
     pub batch_size: i64,
-    /// Whether it gets no more than `max_records` even where that splits a batch (KIP-1206).
+    /// Whether `max_records` is a hard limit, even if it splits a batch (KIP-1206).
     pub is_strict: bool,
 }
 
@@ -20,28 +20,29 @@ pub struct Wish {
 pub struct LogBatch {
     /// Its offsets.
     pub offsets: Range<i64>,
-    /// Whether its transaction was aborted, and the group reads only what is committed.
+    /// Whether the batch belongs to an aborted transaction and the group uses `read_committed`.
     pub is_aborted: bool,
 }
 
-/// Records that a consumer has got.
+/// Records that a consumer has acquired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquired {
     /// Their offsets.
     pub offsets: Range<i64>,
-    /// Which delivery this is, from 1.
+    /// The delivery count, starting at 1.
     pub deliveries: i16,
 }
 
 impl SharePartition {
-    /// The first record that can be acquired, if the log has it; none while too many are in flight.
+    /// Returns the first offset that can be acquired, which may not be in the log yet. Returns `None` at the
+    /// in-flight limit.
     #[must_use]
     pub fn next_offset(&self, limits: &Limits) -> Option<i64> {
         let again = self.runs.iter().find(|run| run.is_available()).map(|run| run.offsets.start);
         again.or((self.room(limits) > 0).then_some(self.end_offset))
     }
 
-    /// The offsets that have to be read for a wish.
+    /// Returns the offsets to read from the log for a fetch.
     #[must_use]
     pub fn offsets_to_read(&self, wish: &Wish, limits: &Limits) -> Option<Range<i64>> {
         let (start, mut missing) = (self.next_offset(limits)?, wish.max_records);
@@ -58,8 +59,8 @@ impl SharePartition {
         Some(start..if new > 0 { self.end_offset.saturating_add(new) } else { end })
     }
 
-    /// Locks records for a consumer. `batches` is what the log has from the offset `from` on; others may have acquired some of it
-    /// since it was read.
+    /// Locks records for a consumer. `batches` was read from the log starting at `from`. Other consumers may
+    /// have acquired some of those records since the read.
     pub fn acquire(
         &mut self,
         member_id: &Arc<str>,
@@ -86,12 +87,12 @@ impl SharePartition {
         acquired
     }
 
-    /// How many more records may be in flight.
+    /// Returns how many more records may be in flight.
     fn room(&self, limits: &Limits) -> i64 {
         limits.max_in_flight - (self.end_offset - self.start_offset())
     }
 
-    /// Moves the end offset, in spans that end with batches.
+    /// Advances the end offset to `end`, in spans that end at batch boundaries.
     fn put_in_flight(&mut self, end: i64, wish: &Wish, batches: &[LogBatch]) {
         let starts = batches.iter().map(|batch| batch.offsets.start);
         for start in starts.filter(|start| !wish.is_strict && *start < end) {
@@ -106,8 +107,9 @@ impl SharePartition {
         }
     }
 
-    /// Records that have failed often come alone, in half as many each time and one by one the last time: one record that ends
-    /// its consumer does not take its neighbours to the dead letters.
+    /// Chooses the records to deliver. Records that failed repeatedly are delivered separately, half as many
+    /// each time and one by one on the last attempt. So a record that crashes its consumer does not take its
+    /// neighbors to the dead-letter topic.
     fn choose(&self, wish: &Wish, read: &Range<i64>, batches: &[LogBatch], limits: &Limits) -> Vec<Acquired> {
         let often = (limits.max_deliveries.saturating_add(1) / 2).max(2);
         let (mut chosen, mut count) = (Vec::<Acquired>::new(), 0);
@@ -157,7 +159,8 @@ impl SharePartition {
     }
 }
 
-/// Where records end that are wanted up to `end`: with their batch, which is sent whole anyway.
+/// Rounds `end` up to the end of its batch unless the fetch is strict, because the whole batch is sent
+/// anyway.
 fn end_for(wish: &Wish, end: i64, batches: &[LogBatch]) -> i64 {
     let begun = batches.partition_point(|batch| batch.offsets.start < end);
     let last = begun.checked_sub(1).and_then(|last| batches.get(last));

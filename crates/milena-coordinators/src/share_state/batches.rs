@@ -1,23 +1,25 @@
-//! Ranges of records with the state that is kept of them.
+//! Offset ranges with their persisted delivery state.
 
 use std::collections::BTreeMap;
 
-/// Records that are in one state.
+/// A range of records with the same delivery state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateBatch {
-    /// Offset of the first.
+    /// The first offset.
     pub first_offset: i64,
-    /// Offset of the last.
+    /// The last offset, inclusive.
     pub last_offset: i64,
-    /// 0: available; 2: acknowledged; 3: on its way to the dead-letter topic; 4: archived.
+    /// The delivery state: 0 for available, 2 for acknowledged, 3 for archiving to the dead-letter topic, 4
+    /// for archived.
     pub delivery_state: i8,
-    /// How often they were delivered.
+    /// The number of deliveries.
     pub delivery_count: i16,
 }
 
-/// Batches in any order as batches that rise and do not overlap, without the records before `start_offset`. Where several
-/// name a record the one with most deliveries counts, then the one with the highest state. Both only rise in a record's life,
-/// so the order in which changes arrive does not matter.
+/// Merges batches into ascending, disjoint batches, and drops the records before `start_offset`.
+///
+/// If batches overlap, the highest delivery count wins, then the highest state. That pair only increases for
+/// a record, so the order of updates does not matter.
 #[must_use]
 pub fn merge_batches(batches: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
     let mut edges = Vec::with_capacity(batches.len().saturating_mul(2));

@@ -13,35 +13,35 @@ use super::{
 };
 use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, groups::log::EncodeError};
 
-/// The format counts the bytes of a group id in 16 bits.
+/// Maximum size of a group id. The record format uses a 16-bit length.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
-/// A snapshot is cold in the second round after it was written.
+/// Number of rounds after which a snapshot counts as cold.
 const COLD_ROUNDS: u8 = 2;
 
-/// What the coordinator asks of the one that runs it.
+/// The output of a share coordinator call.
 pub type Effects<T> = crate::Effects<T, Response, Event>;
 
-/// The coordinator's settings.
+/// The share coordinator's configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// After so many updates of a share partition a snapshot is written.
+    /// Number of updates to a share partition between snapshots.
     pub updates_per_snapshot: u32,
     /// How long a request waits for its record to be committed.
     pub write_timeout_ms: i64,
-    /// How often records are deleted that later snapshots have replaced.
+    /// Interval between deletions of records that later snapshots have superseded.
     pub prune_interval_ms: i64,
-    /// How often share partitions get a new snapshot whose last one keeps those records from being deleted.
+    /// Interval between rewrites of cold snapshots, which would otherwise block pruning.
     pub cold_snapshot_interval_ms: i64,
 }
 
-/// What happened.
+/// An event for the broker to act on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// No record before that offset is needed any more.
+    /// The records before this offset can be deleted.
     Prunable(i64),
 }
 
-/// What a record is to the log's beginning, once it is committed.
+/// The type of a pending record, which determines its effect on pruning once it is committed.
 #[derive(Debug)]
 enum Written {
     Snapshot(SharePartitionKey),
@@ -49,7 +49,7 @@ enum Written {
     Update,
 }
 
-/// An answer that rests on records which are not committed yet.
+/// A response that waits for records to be committed.
 #[derive(Debug)]
 struct Waiting<T> {
     write: WriteId,
@@ -62,14 +62,14 @@ struct Waiting<T> {
 #[derive(Debug)]
 pub struct Coordinator<T> {
     config: Arc<Config>,
-    /// With what is not committed yet.
+    /// The current state, including uncommitted changes.
     partitions: BTreeMap<SharePartitionKey, Stored>,
-    /// Of committed snapshots alone.
+    /// The log offset of each share partition's last committed snapshot.
     snapshot_offsets: BTreeMap<SharePartitionKey, i64>,
     committed_end: i64,
-    /// Where the log ended when cold snapshots were last looked for.
+    /// The log end offset at the last cold snapshot round.
     cold_before: i64,
-    /// How many more times they are looked for unless something else is written: an idle log is left alone.
+    /// The remaining cold snapshot rounds until the next change. This keeps an idle log from growing.
     cold_rounds_left: u8,
     uncommitted: VecDeque<Written>,
     waiting: VecDeque<Waiting<T>>,
@@ -80,7 +80,7 @@ pub struct Coordinator<T> {
 }
 
 impl<T> Coordinator<T> {
-    /// Does what is asked, and answers once everything that the answer rests on is committed.
+    /// Handles a request, and responds once all earlier writes are committed.
     pub fn ask(
         &mut self,
         key: &SharePartitionKey,
@@ -99,7 +99,7 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// The share partitions of a group, with what is not committed yet.
+    /// Returns the share partitions of a group, including uncommitted changes.
     pub fn states_of<'a>(
         &'a self,
         group_id: &'a str,
@@ -109,7 +109,7 @@ impl<T> Coordinator<T> {
         of_group.map(|(key, stored)| (key, &stored.state))
     }
 
-    /// Deletes the share partitions of topics that are no more.
+    /// Deletes the share partitions of deleted topics.
     pub fn delete_topics(
         &mut self,
         is_deleted: &dyn Fn(Uuid) -> bool,
@@ -175,7 +175,7 @@ impl<T> Coordinator<T> {
         let before = self.partitions.get(key);
         match before.map(|stored| stored.state.summary.state_epoch) {
             Some(epoch) if epoch > state_epoch => return Err(Error::FencedStateEpoch),
-            // A request that comes twice must not undo what consumers have done since the first.
+            // A duplicate request must not undo the consumers' progress since the first one.
             Some(epoch) if epoch == state_epoch => return Ok(()),
             _ => {}
         }
@@ -240,7 +240,7 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// Writes the snapshots anew that are older than the last round of this.
+    /// Rewrites the snapshots that predate the previous round.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
         // While nothing can be committed, more records would only pile up.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
@@ -279,13 +279,13 @@ fn check(key: &SharePartitionKey, request: &Request) -> Result<(), Error> {
     faults.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, why)| Err(Error::Invalid(why)))
 }
 
-/// What a leader's write changes. One that comes late takes nothing back.
+/// Returns the update for a leader's write. A delayed write never reverts progress.
 fn update_of(current: Summary, written: &State) -> Result<State, Error> {
     let new = written.summary;
     if new.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch);
     }
-    // A higher one is of a group that was deleted and made anew.
+    // A higher state epoch comes from before the group was deleted and re-created.
     if new.state_epoch != current.state_epoch {
         return Err(Error::FencedStateEpoch);
     }
@@ -330,7 +330,7 @@ impl<T> Machine for Coordinator<T> {
         self.ahead_ms = ahead_ms;
     }
 
-    /// Nothing expires here.
+    /// Does nothing, because share state never expires.
     fn set_doubted(&mut self, _: i64) {}
 
     fn next_deadline(&self) -> i64 {

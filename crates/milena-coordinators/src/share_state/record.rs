@@ -1,5 +1,5 @@
-//! The records of `__share_group_state`, as Kafka writes them: a snapshot of a share partition, then updates, then the next
-//! snapshot. A snapshot without a value deletes.
+//! The records of `__share_group_state`, in Kafka's format. Each share partition has a snapshot followed by
+//! updates, until the next snapshot. A snapshot without a value is a tombstone.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +17,19 @@ const UPDATE: i16 = 1;
 const VALUE_VERSION: i16 = 0;
 const DELIVERY_COMPLETE_COUNT_TAG: u32 = 0;
 
-/// What the records of one share partition add up to.
+/// The state of one share partition after applying its records.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stored {
     pub(super) state: State,
     pub(super) snapshot_epoch: i32,
-    /// When the state of the last snapshot came about, in milliseconds since the epoch.
+    /// The creation time of the last snapshot's state, in milliseconds since the Unix epoch.
     pub(super) created_ms: i64,
     /// Updates since the last snapshot.
     pub(super) updates: u32,
 }
 
 impl Stored {
-    /// Takes over an update, in which -1 leaves a leader epoch or a start offset as it is.
+    /// Applies an update. A leader epoch or start offset of -1 leaves the field unchanged.
     pub(super) fn apply(&mut self, update: &State) {
         let State { summary, batches } = &mut self.state;
         if update.summary.leader_epoch != -1 {
@@ -127,13 +127,13 @@ fn read_value(kind: i16, value: &[u8]) -> Result<Stored, DecodeError> {
     Ok(Stored { state: State { summary, batches }, snapshot_epoch, created_ms, updates: 0 })
 }
 
-/// What the records of a partition of `__share_group_state` say.
+/// The state replayed from a partition of `__share_group_state`.
 #[derive(Debug, Default)]
 pub struct Replay {
     pub(super) partitions: BTreeMap<SharePartitionKey, Stored>,
-    /// Where the last snapshot of each is.
+    /// The log offset of each share partition's last snapshot.
     pub(super) snapshot_offsets: BTreeMap<SharePartitionKey, i64>,
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub(super) end_offset: i64,
 }
 
@@ -144,7 +144,7 @@ impl crate::Replay for Replay {
         let mut key = Reader::new(key);
         let kind = key.i16()?;
         if ![SNAPSHOT, UPDATE].contains(&kind) {
-            // As Kafka does with the kinds of a later release.
+            // Skip record types from later releases, as Kafka does.
             return Ok(());
         }
         let key = SharePartitionKey {
@@ -161,7 +161,7 @@ impl crate::Replay for Replay {
                 self.snapshot_offsets.remove(&key);
                 self.partitions.remove(&key);
             }
-            // Where its snapshot is pruned, a later one follows.
+            // Skip an update whose snapshot was pruned. A later snapshot follows.
             (_, update) => {
                 if let Some((stored, update)) = self.partitions.get_mut(&key).zip(update) {
                     stored.apply(&update.state);
@@ -172,7 +172,7 @@ impl crate::Replay for Replay {
         Ok(())
     }
 
-    /// No producer may write to this topic.
+    /// Does nothing, because producers cannot write to this topic.
     fn record_in_transaction(
         &mut self,
         _: i64,

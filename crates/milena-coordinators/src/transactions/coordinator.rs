@@ -17,7 +17,7 @@ const MIN_EXPIRY_INTERVAL_MS: i64 = 1_000;
 /// How long a request waits for its record to be committed.
 const WRITE_TIMEOUT_MS: i64 = 5_000;
 
-/// Settings, under Kafka's names.
+/// The transaction coordinator's configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// `transaction.max.timeout.ms`.
@@ -33,26 +33,27 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Follows a short expiration, because that is how an operator frees the memory of unused ids.
+    /// Returns the check interval. It follows a short expiration, because that is how an admin frees the
+    /// memory of unused ids.
     fn expiry_interval_ms(&self) -> i64 {
         self.id_expiration_ms.clamp(MIN_EXPIRY_INTERVAL_MS, MAX_EXPIRY_INTERVAL_MS)
     }
 }
 
-/// The answer to any request that was given a token: the producer that may go on.
+/// The response to any request with a token: the producer id and epoch to use from now on.
 pub type Response = Result<Producer, Error>;
 
-/// What happened, for logs, and for the task that sends markers.
+/// An event for the log or for the task that sends markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A producer may begin.
+    /// A producer was initialized.
     Initialized {
         /// Its transactional id.
         id: Arc<str>,
         /// The producer.
         producer: Producer,
     },
-    /// A transaction took too long and is aborted.
+    /// A transaction timed out and is being aborted.
     TimedOut {
         /// Its transactional id.
         id: Arc<str>,
@@ -61,19 +62,19 @@ pub enum Event {
     MarkersDue,
 }
 
-/// What the effects of these coordinators are.
+/// The output of a transaction coordinator call.
 pub type Effects<R> = crate::Effects<R, Response, Event>;
 
-/// A transactional id.
+/// The in-memory state of a transactional id.
 #[derive(Debug)]
 pub(super) struct Slot {
-    /// As the log has it.
+    /// The committed state.
     pub(super) now: Transaction,
-    /// Whether a change is on its way to the log.
+    /// Whether a change is being written.
     pub(super) is_changing: bool,
-    /// When its transaction is aborted.
+    /// When the open transaction times out.
     pub(super) times_out_ms: Option<i64>,
-    /// Partitions that are still to be told how it has ended.
+    /// The partitions that still need the marker.
     pub(super) untold: Topics,
 }
 
@@ -90,7 +91,7 @@ impl Slot {
         let topics = self.now.partitions.iter();
         let topics: usize =
             topics.map(|(name, indexes)| TOPIC_BYTES + name.len() + indexes.len() * PARTITION_BYTES).sum();
-        // The partitions are copied into `untold` when the transaction ends.
+        // The partitions are copied into `unmarked` when the transaction ends.
         let open = if topics == 0 { 0 } else { 2 * (OPEN_BYTES + topics) + id.len() };
         SLOT_BYTES + id.len() + open
     }
@@ -100,7 +101,7 @@ impl Slot {
 #[derive(Debug)]
 struct Change<R> {
     id: Arc<str>,
-    /// What it will be; nothing where it is forgotten.
+    /// The new state, or `None` to delete the id.
     next: Option<Transaction>,
     answer: Option<(R, Response)>,
 }
@@ -112,18 +113,18 @@ pub struct Coordinator<R> {
     pub(super) slots: HashMap<Arc<str>, Slot>,
     /// Sum of [`Slot::memory_bytes`] over `slots`.
     slot_bytes: usize,
-    /// Ids whose transaction has ended, and that have partitions to tell.
+    /// Ids whose transaction is decided and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
     /// Set while a restore point is taken.
     pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
     pub(super) timers: BTreeSet<(i64, Arc<str>)>,
     changes: HashMap<WriteId, Change<R>>,
-    /// Requests that wait until the last change of their id is through.
+    /// Requests that wait for the pending change of their id to complete.
     held: HashMap<Arc<str>, Vec<Held<R>>>,
-    /// Until when they wait, in order.
+    /// The deadlines of those requests, in ascending order.
     held_until: VecDeque<(i64, Arc<str>)>,
-    /// When requests that wait for a write give up, in order.
+    /// The deadlines of requests that wait for a write, in ascending order.
     deadlines: VecDeque<(i64, WriteId)>,
     next_write: u64,
     expiry_at_ms: i64,
@@ -153,24 +154,24 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// The day's time.
+    /// Returns the wall-clock time.
     pub(super) fn time_of_day(&self, now_ms: i64) -> i64 {
         now_ms.saturating_add(self.ahead_ms)
     }
 
-    /// What the log says of a transactional id.
+    /// Returns the committed state of a transactional id.
     #[must_use]
     pub fn describe(&self, id: &str) -> Option<&Transaction> {
         self.slots.get(id).map(|slot| &slot.now).filter(|transaction| transaction.producer.epoch >= 0)
     }
 
-    /// All transactional ids, in no order.
+    /// Returns all transactional ids, in arbitrary order.
     pub fn list(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
         let begun = self.slots.iter().filter(|(_, slot)| slot.now.producer.epoch >= 0);
         begun.map(|(id, slot)| (id, &slot.now))
     }
 
-    /// Takes over what the log has, or what it has just taken.
+    /// Installs a state that was loaded or has just been committed.
     pub(super) fn set(&mut self, id: &Arc<str>, next: Transaction, now_ms: i64) {
         if let Some(Slot { times_out_ms: Some(before_ms), .. }) = self.slots.get(id) {
             self.timers.remove(&(*before_ms, id.clone()));
@@ -179,7 +180,7 @@ impl<R> Coordinator<R> {
         let times_out_ms = waits.then(|| {
             let timeout_ms = i64::from(next.timeout_ms.max(0));
             let passed_ms = self.time_of_day(now_ms).saturating_sub(next.started_ms);
-            // The day's clock may have been set.
+            // Clamp, because the wall clock may have been adjusted.
             now_ms.saturating_add(timeout_ms.saturating_sub(passed_ms).clamp(0, timeout_ms))
         });
         self.timers.extend(times_out_ms.map(|at_ms| (at_ms, id.clone())));
@@ -199,7 +200,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Writes what is to become of a transactional id, and answers once that is committed.
+    /// Writes the next state of a transactional id, and responds once it is committed.
     pub(super) fn change(
         &mut self,
         id: &Arc<str>,
@@ -226,7 +227,7 @@ impl<R> Coordinator<R> {
         self.changes.insert(write, Change { id: id.clone(), next, answer });
     }
 
-    /// Requests do not wait for ever for a log that cannot commit. The change may still come.
+    /// Fails requests whose write has not committed in time. The write may still commit later.
     fn give_up_waiting(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while let Some((deadline_ms, write)) = self.deadlines.front().copied() {
             if deadline_ms > now_ms {
@@ -243,7 +244,7 @@ impl<R> Coordinator<R> {
         self.held.entry(id.clone()).or_default().push(held);
     }
 
-    /// Answers those that have been held back for long enough.
+    /// Fails held requests whose deadline has passed.
     fn let_go(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while self.held_until.front().is_some_and(|(until_ms, _)| *until_ms <= now_ms) {
             let Some((_, id)) = self.held_until.pop_front() else { return };
@@ -270,7 +271,7 @@ impl<R> Coordinator<R> {
             }
             let Some(slot) = self.slots.get_mut(&id) else { continue };
             slot.times_out_ms = None;
-            // Whatever is on its way begins the time anew, or ends the transaction.
+            // A pending change either restarts the timer or ends the transaction.
             if slot.is_changing || slot.now.state != State::Ongoing {
                 continue;
             }
@@ -369,7 +370,7 @@ impl<R> Machine for Coordinator<R> {
         }
     }
 
-    /// Markers are sent to a topic as long as there may be one of that name.
+    /// Does nothing. Markers are sent as long as a topic of that name may exist.
     fn topics_deleted(&mut self, _topics: &[DeletedTopic], _now_ms: i64, _effects: &mut Effects<R>) {}
 
     fn unload(self, why: Unavailable) -> Vec<(R, Response)> {

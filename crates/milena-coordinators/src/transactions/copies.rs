@@ -1,7 +1,7 @@
-//! Transactional ids whose coordinator is in another cluster, the source of a mirror.
+//! Local copies of transactional ids that a mirror's source coordinates.
 //!
-//! The source decides, and this coordinator does the same right after it: it has the same producer, the same open
-//! transaction and the same end. So a producer can go on here at any moment.
+//! This coordinator repeats each decision of the source, so it has the same producer, open transaction and
+//! outcome. A producer can therefore continue in this cluster at any time.
 
 use std::sync::Arc;
 
@@ -10,26 +10,27 @@ use super::coordinator::{Coordinator, Effects};
 use super::requests::{End, HOLD_MS, Outcome, Request};
 use super::transaction::{NONE, Producer, State, Transaction};
 
-/// A transactional id without an open transaction, as the source has it.
+/// The source's state of a transactional id that has no open transaction.
 #[derive(Debug, Clone)]
 pub struct Adopt {
     /// The transactional id.
     pub id: String,
     /// The producer that may write. All others are fenced.
     pub producer: Producer,
-    /// The epoch that a repeated request still has.
+    /// The previous epoch, which a retried request still uses.
     pub last_epoch: Option<i16>,
-    /// How long its transactions may last, if that is known.
+    /// The transaction timeout in milliseconds, if known.
     pub timeout_ms: Option<i32>,
-    /// How the last one has ended.
+    /// Whether the last transaction committed, or `None` if there was none.
     pub is_committed: Option<bool>,
-    /// For what no producer here has asked for: the one that had the id here before the source was asked, if any. Nothing
-    /// changes if it has gone on since.
+    /// A precondition for updates that no local producer requested: the local producer, if any, at the time
+    /// of the request to the source. The update fails if that producer has made progress since.
     pub replaces: Option<Option<Producer>>,
 }
 
 impl<R> Coordinator<R> {
-    /// Takes over a producer. A transaction of the one before is aborted first, as at the source.
+    /// Adopts a producer from the source. Aborts the previous producer's open transaction first, as the
+    /// source does.
     pub fn adopt(&mut self, request: Adopt, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(Request::Adopt(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
@@ -71,7 +72,8 @@ impl<R> Coordinator<R> {
         Ok(Outcome::Change(next, Ok(request.producer)))
     }
 
-    /// Answers once the last change of an id is through: the source is asked nothing that could not be copied.
+    /// Responds once the id has no pending change. This avoids sending the source a request whose result
+    /// could not be copied.
     pub fn wait_for_rest(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(Request::Rest(id.to_owned()), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
@@ -99,8 +101,8 @@ impl<R> Coordinator<R> {
         self.carry_out(&request.id, outcome, token, now_ms, effects);
     }
 
-    /// Lets an open transaction time out no sooner than then: the source may be ending it. False if none is open, or it is
-    /// being changed.
+    /// Delays the timeout of an open transaction until at least `until_ms`, because the source may be ending
+    /// it. Returns false if no transaction is open or a change is pending.
     pub fn postpone_timeout(&mut self, id: &str, until_ms: i64) -> bool {
         let Some(slot) = self.slots.get_mut(id) else { return false };
         if let Some(before_ms) = slot.times_out_ms.filter(|at_ms| *at_ms < until_ms) {
@@ -111,7 +113,7 @@ impl<R> Coordinator<R> {
         slot.now.state == State::Ongoing && !slot.is_changing
     }
 
-    /// Aborts an open transaction as a timeout does.
+    /// Aborts an open transaction as if it had timed out.
     pub fn abort(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
         let open = self.slots.get(id).filter(|slot| !slot.is_changing && slot.now.state == State::Ongoing);
         if let Some(next) = open.map(|slot| slot.now.fenced(self.time_of_day(now_ms))) {

@@ -1,4 +1,4 @@
-//! Reading the log back.
+//! Loads a coordinator by replaying its log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::record;
 use super::transaction::Transaction;
 use crate::groups::log::DecodeError;
 
-/// What the records of a partition of `__transaction_state` say.
+/// The state replayed from a partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct Replay {
     transactions: HashMap<Arc<str>, Transaction>,
@@ -26,7 +26,7 @@ impl crate::Replay for Replay {
         Ok(())
     }
 
-    /// No record of this topic is written within a transaction.
+    /// Does nothing, because this topic has no transactional records.
     fn record_in_transaction(
         &mut self,
         _producer_id: i64,
@@ -41,8 +41,8 @@ impl crate::Replay for Replay {
 }
 
 impl Replay {
-    /// The log has been read to its end. What had ended goes on being told, by markers of a higher epoch: the former
-    /// coordinator's may still be on their way.
+    /// Builds the coordinator after the last record. Decided transactions resend their markers with a higher
+    /// coordinator epoch, because the former coordinator's markers may still be in flight.
     pub(super) fn finish<R>(
         self,
         config: Arc<Config>,

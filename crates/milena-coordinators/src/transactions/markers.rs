@@ -1,4 +1,4 @@
-//! Partitions that have not heard yet how a transaction has ended.
+//! Tracking of the commit and abort markers that partitions have not acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,19 +9,20 @@ use super::coordinator::{Coordinator, Effects, Event, Slot};
 use super::transaction::{Producer, State, Topics};
 use crate::LogRecord;
 
-/// The end of a transaction, as a partition's log has it.
+/// A commit or abort marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// The producer, in the epoch in which the transaction has ended.
+    /// The producer id and the epoch in which the transaction ended.
     pub producer: Producer,
-    /// Rises whenever an earlier marker of the same transaction may still be on its way.
+    /// The coordinator epoch. It is bumped whenever an earlier marker of the transaction may still be in
+    /// flight.
     pub coordinator_epoch: i32,
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub is_commit: bool,
 }
 
 impl Marker {
-    /// Its control record.
+    /// Returns the control record.
     #[must_use]
     pub fn record(&self) -> LogRecord {
         let [_, kind] = i16::from(self.is_commit).to_be_bytes();
@@ -33,19 +34,20 @@ impl Marker {
     }
 }
 
-/// A transaction that has ended, and the partitions that have not heard of it.
+/// A decided transaction and the partitions that still need its marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Untold {
     /// The transactional id.
     pub id: Arc<str>,
-    /// What they are to be told.
+    /// The marker to write.
     pub marker: Marker,
-    /// Which they are.
+    /// The partitions that still need it.
     pub partitions: Topics,
 }
 
 impl<R> Coordinator<R> {
-    /// The markers that are to be sent: all of them, until [`Coordinator::told`] has heard of each partition.
+    /// Returns the markers to send. A marker is listed until [`Coordinator::marker_written`] has covered all
+    /// its partitions.
     pub fn markers(&self) -> impl Iterator<Item = Untold> {
         self.ending.iter().filter_map(|id| {
             let slot = self.slots.get(id).filter(|slot| !slot.is_changing && !self.holds_back(id, slot))?;
@@ -54,7 +56,7 @@ impl<R> Coordinator<R> {
         })
     }
 
-    /// Partitions of a topic have that marker, or are no more.
+    /// Reports that partitions of `topic` have the marker or no longer exist.
     pub fn told(
         &mut self,
         id: &Arc<str>,
@@ -79,8 +81,9 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// That marker may or may not still be written: the next one has a higher epoch, so that this one cannot
-    /// end a later transaction. The log has that epoch first, lest it is used twice.
+    /// Reports that a marker's write has an unknown outcome. The retry uses a higher coordinator epoch, so
+    /// that the delayed marker cannot end a later transaction. That epoch is persisted first, so it is never
+    /// reused.
     pub fn lost(&mut self, id: &Arc<str>, marker: Marker, now_ms: i64, effects: &mut Effects<R>) {
         let Some(slot) = self.slots.get(id).filter(|_| self.is_due(id, marker)) else { return };
         let mut next = slot.now.clone();
@@ -97,14 +100,14 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Whether the transaction still waits for partitions to hear of that marker.
+    /// Returns whether the transaction is still waiting for this marker to be written.
     fn is_due(&self, id: &Arc<str>, marker: Marker) -> bool {
         self.slots.get(id).is_some_and(|slot| {
             slot.now.state.is_ending() && !slot.is_changing && self.marker(slot) == marker
         })
     }
 
-    /// Goes on with a transaction that has ended: partitions are told, and once all of them know it is complete.
+    /// Advances a decided transaction: requests its markers, or completes it once all are written.
     pub(super) fn tell_partitions(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
         let Some(slot) = self.slots.get(id).filter(|slot| slot.now.state.is_ending()) else { return };
         if !slot.untold.is_empty() {

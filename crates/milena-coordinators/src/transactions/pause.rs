@@ -10,7 +10,7 @@ use super::transaction::State;
 /// A pause in progress.
 #[derive(Debug)]
 pub(super) struct Pause {
-    /// The attempt that asked for it.
+    /// The restore point attempt that requested the pause.
     sequence: u64,
     /// Deadline, in case the broker that takes the restore point fails.
     pub(super) until_ms: i64,

@@ -14,11 +14,11 @@ pub struct Placeholder {
     pub id: Option<String>,
     /// The producer id and epoch of the transaction.
     pub producer: Producer,
-    /// What the partition holds of the transaction.
+    /// The transaction's contents in this partition.
     pub kind: PlaceholderKind,
 }
 
-/// What a partition holds of a transaction at cutover.
+/// The contents of a transaction in a partition at cutover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlaceholderKind {
     /// Records. Both clusters must end the transaction in the same way.

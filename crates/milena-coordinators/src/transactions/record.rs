@@ -1,7 +1,7 @@
 //! The records of `__transaction_state`, as Kafka writes them.
 //!
-//! Key: version 0, transactional id. Value: the schema `TransactionLogValue`, versions 0 and 1. Version 1 is written,
-//! which Kafka reads from 3.8 on. Its tagged fields are Kafka's and three more.
+//! The key is version 0 followed by the transactional id. The value is `TransactionLogValue`, version 0 or 1.
+//! Version 1 is written, which Kafka 3.8 and later can read. It has Kafka's tagged fields and 3 more.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,16 +21,16 @@ const VALUE: i16 = 1;
 const PREVIOUS_ID: u32 = 0;
 const NEXT_ID: u32 = 1;
 const GENERATION: u32 = 2;
-/// Milena's own, which Kafka passes over: [`Transaction::marker_epoch`] and [`Transaction::last_epoch`].
+/// Milena's tags for [`Transaction::marker_epoch`] and [`Transaction::last_epoch`]. Kafka skips them.
 const MARKER_EPOCH: u32 = 0x4d49;
 const LAST_EPOCH: u32 = 0x4d4a;
 /// Present, without a value, if [`Transaction::is_in_doubt`] is set. Earlier releases skip it.
 const IN_DOUBT: u32 = 0x4d4b;
 
-/// Kafka's `transaction.version` from which on each transaction has an epoch.
+/// The first `transaction.version` in which each transaction has its own epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
 
-/// A record as the log has it; nothing for a tombstone.
+/// Encodes a record. `None` produces a tombstone.
 pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> Result<LogRecord, EncodeError> {
     let mut key = Vec::new();
     put_i16(&mut key, KEY);
@@ -92,7 +92,7 @@ fn put_topics(out: &mut Vec<u8>, topics: &Topics) -> Result<(), EncodeError> {
     Ok(())
 }
 
-/// The transactional id that a key names; none for records of another kind.
+/// Returns the transactional id in a key, or `None` for other record types.
 pub(super) fn decode_key(key: &[u8]) -> Result<Option<Arc<str>>, DecodeError> {
     let mut reader = Reader::new(key);
     match reader.i16()? {
@@ -139,7 +139,7 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
 
 fn topics(reader: &mut Reader<'_>) -> Result<Topics, DecodeError> {
     let mut topics = Topics::new();
-    // -1 for none, as for an empty list.
+    // A null list has length -1 and reads as empty.
     for _ in 0..reader.i32()? {
         let topic = reader.string()?.into();
         let count = reader.i32()?;

@@ -1,4 +1,4 @@
-//! What producers ask for, and which of them may have it.
+//! Validation and handling of producer requests.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use super::coordinator::{Coordinator, Effects, Response, Slot};
 use super::transaction::{Generation, NO_TIMEOUT, Producer, State, Topics, Transaction};
 use super::{Adopt, Error};
 
-/// The format of `__transaction_state` counts the bytes of an id in 16 bits.
+/// Maximum size of a transactional id. The record format uses a 16-bit length.
 const MAX_ID_BYTES: usize = 32_767;
-/// How long a request is held back at most.
+/// Maximum time that a request waits for an earlier change to complete.
 pub(super) const HOLD_MS: i64 = 500;
 
 /// InitProducerId with a transactional id.
@@ -16,9 +16,10 @@ pub(super) const HOLD_MS: i64 = 500;
 pub struct Init {
     /// The transactional id.
     pub id: String,
-    /// How long its transactions may last; none for those that end when a coordinator outside says so (KIP-939).
+    /// The transaction timeout in milliseconds, or `None` if an external coordinator ends the transactions
+    /// (KIP-939).
     pub timeout_ms: Option<i32>,
-    /// What the producer is already, if it goes on after an error (KIP-360).
+    /// The current producer id and epoch, if the producer is recovering from an error (KIP-360).
     pub producer: Option<Producer>,
     /// An unused producer id, for a producer that needs one.
     pub new_id: i64,
@@ -31,9 +32,9 @@ pub struct Add {
     pub id: String,
     /// The producer that will write.
     pub producer: Producer,
-    /// Where.
+    /// The partitions to add.
     pub partitions: Topics,
-    /// How the producer speaks.
+    /// The producer's transaction protocol version.
     pub generation: Generation,
 }
 
@@ -44,16 +45,17 @@ pub struct End {
     pub id: String,
     /// The producer that ends its transaction.
     pub producer: Producer,
-    /// Committed, or aborted.
+    /// True to commit, false to abort.
     pub is_commit: bool,
-    /// How the producer speaks.
+    /// The producer's transaction protocol version.
     pub generation: Generation,
     /// As [`Init::new_id`].
     pub new_id: i64,
 }
 
 impl Slot {
-    /// Whether the last change is not through: partitions are still to be told, or the log has it not yet.
+    /// Returns whether a change is incomplete, because its record is not committed or markers are
+    /// outstanding.
     pub(super) fn is_busy(&self) -> bool {
         self.is_changing || self.now.state.is_ending()
     }
@@ -72,7 +74,7 @@ pub(super) enum Request {
     Init(Init),
     Add(Add),
     Adopt(Adopt),
-    /// Only waits for the last change of this id.
+    /// Only waits until this id has no pending change.
     Rest(String),
 }
 
@@ -87,27 +89,27 @@ impl Request {
     }
 }
 
-/// A request that came while the last change of its transaction was not through.
+/// A request that waits for an earlier change of its transaction to complete.
 #[derive(Debug)]
 pub(super) struct Held<R> {
     pub(super) request: Request,
     pub(super) token: R,
-    /// Then its client is told to ask again.
+    /// The deadline after which the client is told to retry.
     pub(super) until_ms: i64,
 }
 
-/// What comes of a request.
+/// The action that a request results in.
 pub(super) enum Outcome {
-    /// An open transaction is aborted first.
+    /// End the open transaction first.
     Fence(Transaction),
-    /// Nothing changes.
+    /// Respond without a change.
     Answer(Producer),
-    /// This is written, then answered.
+    /// Write this state, then respond.
     Change(Transaction, Response),
 }
 
 impl<R> Coordinator<R> {
-    /// InitProducerId. Where a transaction is open it is aborted first.
+    /// Handles InitProducerId. Aborts an open transaction first.
     pub fn init(&mut self, request: Init, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(Request::Init(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
@@ -132,7 +134,8 @@ impl<R> Coordinator<R> {
             return Err(Error::ConcurrentTransactions);
         }
         if slot.now.state == State::Ongoing {
-            // One that comes late must not end a transaction that was begun after it was answered.
+            // A delayed duplicate must not abort a transaction that started after the original request
+            // completed.
             if request.producer.is_some_and(|producer| producer != slot.now.producer) {
                 return Err(Error::ProducerFenced);
             }
@@ -147,13 +150,13 @@ impl<R> Coordinator<R> {
         Ok(Outcome::Change(next, answer))
     }
 
-    /// AddPartitionsToTxn and AddOffsetsToTxn. The first partitions begin a transaction.
+    /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The first added partitions start a transaction.
     pub fn add_partitions(&mut self, request: Add, token: R, now_ms: i64, effects: &mut Effects<R>) {
         self.serve(Request::Add(request), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
     }
 
-    /// Answers a request, or holds it back while the last change of its transaction is not through: that takes a moment,
-    /// and clients that are told to ask again pause for longer.
+    /// Handles a request, or holds it while an earlier change of its transaction completes. That is quicker
+    /// than the client's retry backoff.
     pub(super) fn serve(
         &mut self,
         request: Request,
@@ -184,7 +187,7 @@ impl<R> Coordinator<R> {
     fn added(&self, request: &Add, now_ms: i64) -> Result<Outcome, Error> {
         let Add { id, producer, partitions, generation } = request;
         let slot = self.slot(id)?;
-        // The producer may have another id already, which counts once partitions are told.
+        // The producer may already use a new id, which takes effect once the markers are written.
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);
         }
@@ -196,10 +199,11 @@ impl<R> Coordinator<R> {
         Ok(Outcome::Change(next, Ok(*producer)))
     }
 
-    /// AddPartitionsToTxn that only asks: whether a producer may write to these partitions.
+    /// Handles a verify-only AddPartitionsToTxn: checks whether the producer may write to the partition.
     ///
     /// # Errors
-    /// What holds for all of them; [`Error::TransactionAbortable`] where one is not in the transaction.
+    /// Returns [`Error::TransactionAbortable`] if the partition is not in the transaction. Other errors apply
+    /// to all partitions.
     pub fn verify(&self, id: &str, producer: Producer, topic: &str, partition: i32) -> Result<(), Error> {
         let slot = self.slot(id)?;
         slot.check(producer)?;
@@ -210,7 +214,7 @@ impl<R> Coordinator<R> {
         if is_in { Ok(()) } else { Err(Error::TransactionAbortable) }
     }
 
-    /// EndTxn. It is answered once the end is decided for good; partitions are told afterwards.
+    /// Handles EndTxn. Responds once the outcome is committed, and sends the markers afterward.
     pub fn end(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let outcome = match request.generation {
             Generation::First => self.ended(request, now_ms),
@@ -227,7 +231,7 @@ impl<R> Coordinator<R> {
         }
         match (slot.now.state, request.is_commit) {
             (State::Ongoing, _) => Ok(self.decide(slot, request, now_ms)),
-            // The client has not heard the first answer.
+            // The client is retrying because it missed the first response.
             (State::CompleteCommit, true) | (State::CompleteAbort, false) => {
                 Ok(Outcome::Answer(slot.now.producer))
             }
@@ -235,8 +239,9 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// The epoch tells a request that is repeated from one that ends the next transaction. A producer may abort one in
-    /// which it has written nothing: it cannot know.
+    /// Handles EndTxn with an epoch per transaction. The epoch distinguishes a retry from a request to end
+    /// the next transaction. A producer may abort an empty transaction, because it cannot know whether its
+    /// writes arrived.
     fn ended_with_its_epoch(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
         let slot = self.slot(&request.id)?;
         if slot.is_busy() {

@@ -1,13 +1,13 @@
-//! One transactional id: its producer, its newest transaction, and what may become of both.
+//! The state of one transactional id (its producer and latest transaction) and its transitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Error;
 
-/// The last epoch that a producer is given. The one above is kept to fence it with, and nobody is told of it.
+/// The highest epoch that a producer receives. The epoch above it is reserved for fencing.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
-/// Stands for no time limit, in `__transaction_state`, too.
+/// The timeout value that means no limit, also in `__transaction_state`.
 pub(crate) const NO_TIMEOUT: i32 = i32::MAX;
 /// No epoch, or no producer id.
 pub(crate) const NONE: i16 = -1;
@@ -24,26 +24,26 @@ pub struct Producer {
     pub epoch: i16,
 }
 
-/// Where a transaction stands. The discriminants are those of `__transaction_state`.
+/// The state of a transaction. The discriminants are the values in `__transaction_state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i8)]
 pub enum State {
-    /// There is none yet.
+    /// No transaction has started.
     Empty = 0,
-    /// Partitions are written to.
+    /// The transaction is open.
     Ongoing = 1,
-    /// It is committed; partitions are being told.
+    /// The commit is decided, and markers are being written.
     PrepareCommit = 2,
-    /// It is aborted; partitions are being told.
+    /// The abort is decided, and markers are being written.
     PrepareAbort = 3,
-    /// It is committed, and all partitions know.
+    /// All commit markers are written.
     CompleteCommit = 4,
-    /// It is aborted, and all partitions know.
+    /// All abort markers are written.
     CompleteAbort = 5,
 }
 
 impl State {
-    /// All of them.
+    /// All states.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -53,7 +53,7 @@ impl State {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -66,14 +66,14 @@ impl State {
         }
     }
 
-    /// Whether it is decided, and partitions are still to be told.
+    /// Returns whether the outcome is decided and markers are outstanding.
     #[must_use]
     pub fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// Which generation of the protocol a producer speaks.
+/// The version of the transaction protocol that a producer uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Generation {
     /// An epoch lasts until the next InitProducerId.
@@ -83,37 +83,38 @@ pub enum Generation {
     EpochPerTransaction,
 }
 
-/// What the log says of a transactional id.
+/// The persistent state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     /// The producer that may write.
     pub producer: Producer,
-    /// Its epoch before, which a request that is repeated still has; -1 where that fences.
+    /// The previous epoch, which a retried request still uses. -1 if the previous epoch is fenced.
     pub last_epoch: i16,
-    /// The producer id before, -1 for none.
+    /// The previous producer id, or -1.
     pub previous_id: i64,
-    /// The producer id that takes over once this transaction has ended, -1 for none.
+    /// The producer id to use after this transaction ends, or -1.
     pub next_id: i64,
-    /// How long a transaction may last.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// Where the newest transaction stands.
+    /// The state of the latest transaction.
     pub state: State,
-    /// Partitions in it.
+    /// The partitions in the transaction.
     pub partitions: Topics,
-    /// When it began, -1 for never.
+    /// The transaction's start time in milliseconds, or -1 if none has started.
     pub started_ms: i64,
-    /// When anything changed last.
+    /// The time of the last change, in milliseconds.
     pub updated_ms: i64,
-    /// How its producer speaks.
+    /// The producer's transaction protocol version.
     pub generation: Generation,
-    /// The least coordinator epoch of its markers: one that is late must not end a later transaction.
+    /// The minimum coordinator epoch of its markers, which keeps a delayed marker from ending a later
+    /// transaction.
     pub marker_epoch: i32,
     /// Whether a mirror's source may have committed this ongoing transaction. It is not aborted until the outcome is known.
     pub is_in_doubt: bool,
 }
 
 impl Transaction {
-    /// Before its first InitProducerId.
+    /// Creates the state before the first InitProducerId.
     pub(super) fn new(id: i64, timeout_ms: i32) -> Self {
         Self {
             producer: Producer { id, epoch: NONE },
@@ -131,12 +132,12 @@ impl Transaction {
         }
     }
 
-    /// Whether its producer can be given no further epoch.
+    /// Returns whether the producer epoch cannot be bumped further.
     pub(super) fn is_exhausted(&self) -> bool {
         self.producer.epoch >= LAST_EPOCH
     }
 
-    /// The next one that may write. `new_id` is taken where the epochs of the present id are used up.
+    /// Returns the producer with a bumped epoch, or `new_id` if the epochs are exhausted.
     fn next_producer(&self, new_id: i64) -> Producer {
         match self.is_exhausted() {
             true => Producer { id: new_id, epoch: 0 },
@@ -144,7 +145,7 @@ impl Transaction {
         }
     }
 
-    /// For a producer that begins, or that goes on as `expected` after an error.
+    /// Returns the state after InitProducerId. `expected` is set if the producer is recovering from an error.
     pub(super) fn initialized(
         &self,
         expected: Option<Producer>,
@@ -159,8 +160,8 @@ impl Transaction {
             Some(expected) if present.epoch == NONE || expected.epoch == present.epoch => {
                 (self.next_producer(new_id), present.epoch)
             }
-            // The same request once more, or its transaction has timed out: no other producer has begun since, or the last
-            // epoch would be gone.
+            // The request is a retry, or the transaction timed out. No other producer has been initialized
+            // since, because that would have cleared `last_epoch`.
             Some(expected) if expected.epoch == self.last_epoch => {
                 (self.with_epoch_to_give(new_id).map_or(present, |next| next.producer), self.last_epoch)
             }
@@ -179,7 +180,8 @@ impl Transaction {
         })
     }
 
-    /// With another producer id, where a transaction in the last epoch has timed out; none where the producer can go on.
+    /// Returns the state with `new_id` if a timeout used up the reserved fencing epoch, or `None` if the
+    /// producer can continue.
     pub(super) fn with_epoch_to_give(&self, new_id: i64) -> Option<Self> {
         let is_fenced_for_good = self.producer.epoch > LAST_EPOCH;
         is_fenced_for_good.then(|| Self {
@@ -189,14 +191,14 @@ impl Transaction {
         })
     }
 
-    /// Whether a producer that says so may go on: its epoch is looked at later.
+    /// Returns whether the producer id of `expected` is acceptable. The caller checks the epoch.
     pub(super) fn knows(&self, expected: Producer) -> bool {
         self.producer.epoch == NONE
             || expected.id == self.producer.id
             || (expected.id == self.previous_id && expected.epoch >= LAST_EPOCH)
     }
 
-    /// With more partitions; the first ones begin a transaction.
+    /// Returns the state with more partitions. The first partitions start a transaction.
     pub(super) fn with_partitions(&self, added: &Topics, generation: Generation, now_ms: i64) -> Self {
         let mut next = self.clone();
         if self.state != State::Ongoing {
@@ -209,14 +211,14 @@ impl Transaction {
         Self { state: State::Ongoing, previous_id: self.producer.id, updated_ms: now_ms, generation, ..next }
     }
 
-    /// Whether all of these are in the transaction.
+    /// Returns whether all of these partitions are in the transaction.
     pub(super) fn has(&self, asked: &Topics) -> bool {
         asked.iter().all(|(topic, partitions)| {
             self.partitions.get(topic).is_some_and(|known| partitions.is_subset(known))
         })
     }
 
-    /// Decided. `new_id` takes over where this transaction uses up the last epoch.
+    /// Returns the state with a decided outcome. `new_id` takes over if this transaction exhausts the epochs.
     pub(super) fn ended(&self, is_commit: bool, generation: Generation, new_id: i64, now_ms: i64) -> Self {
         let mut next = self.clone();
         if generation == Generation::EpochPerTransaction {
@@ -232,13 +234,13 @@ impl Transaction {
         Self { state, previous_id: self.producer.id, updated_ms: now_ms, generation, ..next }
     }
 
-    /// Aborted by a timeout or by the next producer: the present one may not write any more in its epoch. It may go on in the
-    /// next one if no other has begun by then.
+    /// Returns the state after an abort by a timeout or a new producer, which fences the current epoch. The
+    /// producer may continue in the next epoch unless another producer is initialized first.
     pub(super) fn fenced(&self, now_ms: i64) -> Self {
         self.ended(false, Generation::EpochPerTransaction, -1, now_ms)
     }
 
-    /// All partitions know how it has ended.
+    /// Returns the state after all markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Self {
         let state =
             if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort };
@@ -257,7 +259,7 @@ impl Transaction {
         }
     }
 
-    /// Whether a request to end a transaction, sent in the epoch that this one had, has been acted on already.
+    /// Returns whether an EndTxn with this producer id and epoch has already been applied.
     pub(super) fn has_ended_for(&self, asked: Producer) -> bool {
         let next = asked.id == self.producer.id && asked.epoch.checked_add(1) == Some(self.producer.epoch);
         let overflown = asked.id == self.previous_id && asked.epoch == LAST_EPOCH && self.producer.epoch == 0;

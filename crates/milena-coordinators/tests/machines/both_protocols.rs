@@ -1,4 +1,4 @@
-//! Consumers of the classic protocol and of the consumer protocol that come to one group: who may, and what each is told.
+//! Groups with both classic and consumer-protocol members: admission, migration and responses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,7 +31,7 @@ impl Group {
         Self(world)
     }
 
-    /// Does all that follows from a request; the answer, if there is one.
+    /// Completes all writes and work, and returns the response, if any.
     fn settle(&mut self) -> Option<Response> {
         self.0.settle();
         while !self.0.work.is_empty() {
@@ -81,7 +81,7 @@ impl Group {
         }
     }
 
-    /// The heartbeat of a member of the classic protocol.
+    /// Sends a classic member's heartbeat.
     fn beat(&mut self, joined: &JoinResponse) -> Result<(), Error> {
         let (generation_id, member_id) = (joined.generation_id, joined.member_id.clone());
         let request =
@@ -89,7 +89,7 @@ impl Group {
         self.0.act(|coordinator, now_ms, _| coordinator.heartbeat(&request, now_ms))
     }
 
-    /// A consumer of the consumer protocol joins.
+    /// Joins a consumer-protocol member.
     fn join_consumer(&mut self, member_id: &str) -> Result<Heartbeat, Refusal> {
         let request = consumer::HeartbeatRequest {
             group_id: "g".to_owned(),
@@ -117,7 +117,7 @@ impl Group {
     }
 }
 
-/// All partitions, and something that the assignor has to say besides.
+/// Returns an assignment of all partitions that also has user data.
 fn with_user_data() -> Bytes {
     let all = assignment(Some(&BTreeMap::from([("a", vec![0, 1, 2, 3])])));
     let plain = &all[..all.len() - 4];
@@ -183,7 +183,7 @@ fn a_classic_member_is_not_sent_back_and_forth_until_partitions_may_be_shared_ou
     assert_eq!(group.beat(&joined), Ok(()));
     group.0.advance_to(1_001);
     assert_eq!(group.settle(), None);
-    assert_eq!(group.beat(&joined), Err(Error::RebalanceInProgress), "there is something for it");
+    assert_eq!(group.beat(&joined), Err(Error::RebalanceInProgress), "a new assignment is ready");
     let joined = group.join(&joined.member_id, "range");
     assert_eq!(group.sync(&joined, Vec::new()).error, None);
 }

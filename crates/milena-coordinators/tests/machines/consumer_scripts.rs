@@ -1,19 +1,20 @@
-//! Runs every script in `scripts/consumer/`: heartbeats of the consumer protocol, and what each member is told.
+//! Runs every script in `scripts/consumer/`. A script lists consumer-protocol heartbeats and the expected
+//! responses.
 //!
 //! ```text
-//! topics a=4 b=2                      the topics there are
+//! topics a=4 b=2                      the existing topics
 //! beat m 0 topics=a                   a heartbeat in epoch 0: m joins
-//! beat m 1 owned=a:0,1 => m: 2 a:0    … in epoch 1, with what m has: it is told its epoch, and what it may have
+//! beat m 1 owned=a:0,1 => m: 2 a:0    … in epoch 1, with m's partitions; expects this epoch and assignment
 //! commit m 1 a:0 => ok                an OffsetCommit
 //! transaction m 1 a:0 => ok           a TxnOffsetCommit
 //! at 45000                            time passes
-//! session 50000                       the group has a session timeout of its own from now on
-//! interval 1000                       … and shares partitions out again so long after the last time
-//! next => 5000                        in how many milliseconds the last heartbeat is to be followed by another
+//! session 50000                       sets the group's session timeout
+//! interval 1000                       sets the group's assignment interval
+//! next => 5000                        the heartbeat interval in the last response
 //! ```
 //!
-//! Writes and work elsewhere are done at once, unless the script says `hold`; then `written` and `work` do the oldest.
-//! `moved` reads the log into another coordinator. `-` is no partition.
+//! Writes and background work complete immediately. After `hold`, `written` and `work` complete the oldest
+//! one. `moved` loads the log into a new coordinator. `-` means no partitions.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -162,7 +163,7 @@ impl Script {
     }
 
     fn show_topics(&mut self) {
-        // A picture's place in memory tells it from others.
+        // The address identifies the metadata image.
         let topics = Arc::new(self.topics.clone());
         self.world.coordinator.see_topics(Arc::as_ptr(&topics).addr(), || topics);
     }
@@ -193,7 +194,7 @@ impl Script {
     }
 }
 
-/// `a:0,1` or `a:0+b:1`.
+/// Parses `a:0,1` or `a:0+b:1`.
 fn partitions(text: &str) -> Partitions {
     let topic = |text: &str| {
         let (name, list) = text.split_once(':').unwrap();

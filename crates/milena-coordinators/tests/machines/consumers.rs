@@ -1,5 +1,5 @@
-//! Consumers of both protocols in one group, in any order, with answers that are lost, sessions that end, topics that
-//! grow, and coordinators that move: no partition ever has two owners, and once things are quiet each has one.
+//! Simulates consumers of both protocols in one group, with lost responses, session timeouts, growing topics
+//! and coordinator moves. No partition ever has two owners, and each has one owner once the group settles.
 
 mod restarts;
 
@@ -21,16 +21,16 @@ use crate::support::{TopicList, World, classic_consumer, classic_consumer::Class
 
 const CLIENTS: usize = 5;
 const SESSION_MS: i64 = 45_000;
-/// Nobody is given up for being slow while the test runs: only sessions end.
+/// A rebalance timeout that never expires during a test, so only sessions time out.
 const REBALANCE_MS: i32 = 3_600_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Op {
-    /// A client does what comes next.
+    /// A client takes its next step.
     Act(usize),
-    /// An answer is lost on its way to the client.
+    /// A response is lost.
     Lose(usize),
-    /// A client ends: in order, or by `kill -9`; and starts anew, in the protocol that it is told.
+    /// A client stops, gracefully or by `kill -9`, and restarts with the given protocol.
     Restart {
         client: usize,
         in_order: bool,
@@ -38,7 +38,7 @@ enum Op {
     },
     /// A client subscribes to other topics.
     Subscribe(usize),
-    /// A client subscribes to nothing, which is to leave, and then to the same as before.
+    /// A client unsubscribes, which leaves the group, and subscribes to the same topics again.
     Resubscribe(usize),
     /// A topic gets one more partition, or there is one more topic.
     Grow(bool),
@@ -46,7 +46,7 @@ enum Op {
     Work,
     Written,
     WriteRefused(usize),
-    /// The coordinator moves; so many writes under way have reached the log.
+    /// The coordinator moves after this many pending writes have reached the log.
     Move(usize),
 }
 
@@ -68,7 +68,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// A consumer as clients implement it.
+/// A model of a real consumer client.
 #[derive(Debug)]
 struct Client {
     name: String,
@@ -77,18 +77,18 @@ struct Client {
     uses_regex: bool,
     member_id: String,
     epoch: i32,
-    /// What it consumes.
+    /// The partitions that it consumes.
     owned: Partitions,
-    /// What it has been told to consume, and has not acted on yet.
+    /// An assignment that it has received but not applied.
     told: Option<Partitions>,
-    /// What the coordinator knows it to have.
+    /// The partitions that it last reported to the coordinator.
     known: Option<Partitions>,
-    /// The request whose answer counts, and when it was sent.
+    /// The outstanding request and its send time.
     token: Option<u64>,
     sent_ms: i64,
-    /// Until when it may go on without an answer.
+    /// Until when it may consume without a response.
     alive_until_ms: i64,
-    /// Its state in the classic protocol, if it speaks that.
+    /// Its classic protocol state, if it uses that protocol.
     classic: Option<Classic>,
 }
 
@@ -121,7 +121,7 @@ impl Client {
         topic == "a" || (self.wants_both && (topic == "b" || matches))
     }
 
-    /// Whether it is a member, and has all that it has been told of.
+    /// Returns whether it is a member and has applied its latest assignment.
     fn is_settled(&self) -> bool {
         let is_member = self.classic.as_ref().map_or(self.epoch > JOINING, Classic::is_member);
         is_member
@@ -131,7 +131,7 @@ impl Client {
             })
     }
 
-    /// It gives everything up and joins again.
+    /// Abandons all partitions and prepares to rejoin.
     fn lose_all(&mut self) {
         self.epoch = JOINING;
         self.owned.clear();
@@ -174,7 +174,7 @@ struct Sim {
     topics: TopicList,
     pictures: usize,
     clients: Vec<Client>,
-    /// Whose request each token is.
+    /// The client index of each token.
     tokens: HashMap<u64, usize>,
     next_token: u64,
 }
@@ -209,7 +209,7 @@ impl Sim {
                 client.known = None;
                 if let Some(classic) = &mut client.classic {
                     classic.join_again();
-                    // What is under way is for the topics of before.
+                    // The outstanding request is for the previous topics.
                     client.token = None;
                 }
             }
@@ -250,7 +250,7 @@ impl Sim {
     fn act(&mut self, index: usize) {
         let client = &mut self.clients[index];
         if let Some(told) = client.told.take() {
-            // It has given up what it is to give up, or takes what it has got.
+            // Apply the received assignment.
             client.owned = told;
         }
         if client.token.is_some() {
@@ -287,13 +287,13 @@ impl Sim {
         if classic.is_lost() {
             client.lose_all();
         } else {
-            // A heartbeat is answered at once. A member that joins has nothing, and may wait for long.
+            // A heartbeat completes immediately. A joining member owns nothing and may wait indefinitely.
             let is_answered = client.token.is_none();
             client.alive_until_ms = if is_answered { self.world.now_ms + SESSION_MS } else { i64::MAX };
         }
     }
 
-    /// A member leaves; a static one of the classic protocol is missed when its session ends.
+    /// Leaves the group. A static classic member sends nothing, and is removed when its session expires.
     fn leave(&mut self, index: usize) {
         let client = &mut self.clients[index];
         if client.classic.is_none() && client.epoch > JOINING {
@@ -333,7 +333,7 @@ impl Sim {
 
     fn take_replies(&mut self) {
         for (token, response) in std::mem::take(&mut self.world.replies) {
-            let index = self.tokens.remove(&token).expect("a request that is answered once");
+            let index = self.tokens.remove(&token).expect("one response per request");
             let client = &mut self.clients[index];
             if client.token != Some(token) {
                 continue;
@@ -365,12 +365,12 @@ impl Sim {
     fn refused(client: &mut Client, error: Error) {
         match error {
             Error::FencedMemberEpoch | Error::UnknownMemberId | Error::FencedInstanceId => client.lose_all(),
-            // Its last life has not ended yet.
+            // The previous instance is still a member.
             Error::UnreleasedInstanceId => client.known = None,
             Error::NotCoordinator | Error::CoordinatorNotAvailable => client.known = None,
-            // The group was never committed, or nobody was left in it.
+            // The group was never committed, or had no members left.
             Error::GroupIdNotFound => client.lose_all(),
-            other => panic!("{} was told {other:?}", client.name),
+            other => panic!("{} got {other:?}", client.name),
         }
     }
 
@@ -380,13 +380,17 @@ impl Sim {
             for (topic_id, partitions) in &client.owned {
                 for partition in partitions {
                     let other = owners.insert((topic_id, partition), &client.name);
-                    assert_eq!(other, None, "{} has {partition}, too: {:?}", client.name, self.clients);
+                    assert_eq!(
+                        other, None,
+                        "{} also owns partition {partition}: {:?}",
+                        client.name, self.clients
+                    );
                 }
             }
         }
     }
 
-    /// Left alone, the members share everything out before long.
+    /// Runs without faults until every partition is assigned.
     fn calm_down(&mut self) {
         for _ in 0..300 {
             for index in 0..CLIENTS {
@@ -404,10 +408,10 @@ impl Sim {
             self.advance(1_000);
             self.take_replies();
         }
-        panic!("nobody has {:?}: {:#?}", self.missing(), self.clients);
+        panic!("unassigned partitions {:?}: {:#?}", self.missing(), self.clients);
     }
 
-    /// Partitions that members subscribe to and none has.
+    /// Returns the subscribed partitions that have no owner.
     fn missing(&self) -> Vec<(&str, i32)> {
         let mut missing = Vec::new();
         for (name, count) in &self.topics.0 {
@@ -425,7 +429,7 @@ impl Sim {
         missing
     }
 
-    /// A coordinator that reads the log finds the group as it is.
+    /// Checks that replaying the log restores the same group.
     fn check_log(&self) {
         let log = replay(&self.world.log);
         let next = log.finish::<u64>(self.world.config.clone(), self.world.now_ms, &mut Effects::default());

@@ -1,4 +1,4 @@
-//! A group at the source of a mirror, its copy here, and a cut at any moment.
+//! A group at a mirror's source and its local copy, with a cutover at any point.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,14 +15,14 @@ use uuid::Uuid;
 use crate::support::{TopicList, World, eager};
 
 const PARTITIONS: i32 = 6;
-/// Members with a lower number are connected here, the others to the source.
+/// Members below this index connect to the local cluster, and the others directly to the source.
 const CONNECTED_HERE: usize = 3;
 
 fn world() -> World<usize> {
     World::new(Config { initial_rebalance_delay_ms: 0, ..eager() })
 }
 
-/// Does all that follows from a request, and returns the answers.
+/// Completes all writes and work, and returns the responses.
 fn settle(world: &mut World<usize>) -> Vec<(usize, Response)> {
     world.settle();
     while !world.work.is_empty() {
@@ -35,7 +35,7 @@ fn settle(world: &mut World<usize>) -> Vec<(usize, Response)> {
 #[derive(Clone, Debug, Default)]
 struct Member {
     id: String,
-    /// Or generation.
+    /// The member epoch or generation.
     epoch: i32,
     owned: BTreeSet<i32>,
     step: Step,
@@ -48,7 +48,7 @@ enum Step {
     Join,
     Sync(Vec<(String, Bytes)>),
     Stable,
-    /// For the answer to that.
+    /// Waiting for the response to this step.
     Waits(Box<Step>),
 }
 
@@ -58,7 +58,7 @@ struct Mirrored {
     members: [Member; 4],
     is_classic: bool,
     is_cut: bool,
-    /// Whether heartbeats leave out what has not changed.
+    /// Whether heartbeats omit the owned partitions.
     is_terse: bool,
     joins: u128,
 }
@@ -167,7 +167,7 @@ impl Mirrored {
                         Member { id: joined.member_id, epoch: joined.generation_id, owned: [].into(), step };
                 }
                 Response::Join(refused) => {
-                    // Only a member that has never been in a generation may be asked to begin anew.
+                    // Only a member that has never joined a generation may be told to start over.
                     let is_new = self.members[who].epoch == 0;
                     let id = match refused.error {
                         Some(Error::MemberIdRequired) => refused.member_id,
@@ -196,7 +196,7 @@ impl Mirrored {
         }
     }
 
-    /// A member of the consumer protocol says what it has, and does at once what it is told.
+    /// Sends a consumer-protocol heartbeat with the owned partitions, and applies the response immediately.
     fn beat(&mut self, who: usize, member_epoch: i32) {
         let owned = self.members[who].owned.clone();
         let mut request = consumer::HeartbeatRequest {
@@ -249,7 +249,8 @@ impl Mirrored {
         self.members[who] = Member::default();
     }
 
-    /// Requests that wait at the source are asked here, and the member that is connected there is left behind.
+    /// Cuts over. Requests pending at the source are retried locally, and the directly connected member is
+    /// dropped.
     fn cut(&mut self) {
         self.is_cut = true;
         self.members[CONNECTED_HERE] = Member::default();
@@ -284,7 +285,7 @@ proptest! {
             match op {
                 0 => group.leave(who),
                 1 => group.here.move_coordinator(0),
-                // Longer than any session: a copy has none.
+                // Longer than any session timeout, because a copy's sessions never expire.
                 2 => group.here.advance_to(group.here.now_ms + 100_000),
                 _ => group.act(who),
             }

@@ -1,5 +1,5 @@
-//! Members that follow the protocol, in any order, with sessions that end, writes that fail or are late, and
-//! coordinators that move: whatever happens, the promises of a group hold.
+//! Simulates classic members in random order, with session timeouts, failed and delayed writes, and
+//! coordinator moves. The group's invariants must always hold.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,23 +18,23 @@ use crate::support::World;
 
 const CLIENTS: usize = 4;
 const SESSION_MS: i32 = 10_000;
-/// No rebalance ends for want of a member while the test runs: only sessions end.
+/// A rebalance timeout that never expires during a test, so only sessions time out.
 const REBALANCE_MS: i32 = 3_600_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Op {
-    /// A client does what comes next.
+    /// A client takes its next step.
     Act(usize),
-    /// A client asks again what it has asked already, on a new connection.
+    /// A client retries its request on a new connection.
     Repeat(usize),
-    /// A client is started anew and has forgotten its member id.
+    /// A client restarts and loses its member id.
     Restart(usize),
     Leave(usize),
     Commit(usize),
     Advance(i64),
     Written,
     WriteFails,
-    /// The coordinator moves; so many writes under way have reached the log.
+    /// The coordinator moves after this many pending writes have reached the log.
     Move(usize),
 }
 
@@ -62,7 +62,7 @@ enum Step {
     Stable,
 }
 
-/// A consumer as clients implement it.
+/// A model of a real consumer client.
 #[derive(Debug)]
 struct Client {
     name: String,
@@ -72,11 +72,11 @@ struct Client {
     generation: i32,
     protocol: String,
     step: Step,
-    /// The request whose answer counts.
+    /// The outstanding request.
     token: Option<u64>,
-    /// Until when the coordinator owes this member its place; nothing while a request waits there.
+    /// Until when the coordinator must keep this member. `None` while a request is pending there.
     alive_until_ms: Option<i64>,
-    /// Whether the coordinator may not know the member, for the log does not.
+    /// Whether the coordinator may not know the member, because it is not in the log.
     may_be_unknown: bool,
 }
 
@@ -96,7 +96,7 @@ impl Client {
         }
     }
 
-    /// The name that its member ids begin with.
+    /// Returns the prefix of its member ids.
     fn prefix(&self) -> &str {
         self.instance.as_deref().unwrap_or(&self.name)
     }
@@ -121,14 +121,14 @@ impl Client {
 struct Sim {
     world: World<u64>,
     clients: Vec<Client>,
-    /// Whose request each token is; gone once answered.
+    /// The client index of each token that awaits a response.
     tokens: HashMap<u64, usize>,
     next_token: u64,
-    /// How often the log was read anew: generations are counted from what it has.
+    /// The number of reloads. Generation ids restart from the log after each.
     loads: usize,
-    /// Who led each generation, and with which protocol.
+    /// The leader and protocol of each generation.
     leaders: HashMap<(usize, i32), (String, String)>,
-    /// What each client has committed, acknowledged and asked for.
+    /// The highest acknowledged offset of each client.
     acknowledged: BTreeMap<usize, i64>,
     asked: BTreeMap<u64, (usize, i64)>,
     next_offset: i64,
@@ -193,7 +193,7 @@ impl Sim {
         }
     }
 
-    /// Answers are heard when they are given, not when the time is up.
+    /// Advances time, delivering responses at each deadline instead of at the end.
     fn advance(&mut self, by_ms: i64) {
         let until_ms = self.world.now_ms + by_ms;
         while self.world.now_ms < until_ms {
@@ -319,7 +319,7 @@ impl Sim {
                 _ if self.clients[index].token != Some(token) => {}
                 Response::Join(response) => self.joined(index, response),
                 Response::Sync(response) => self.synced(index, &response),
-                other => panic!("nobody asked for {other:?}"),
+                other => panic!("unexpected response {other:?}"),
             }
         }
     }
@@ -366,7 +366,7 @@ impl Sim {
             None => {
                 let owner = client.prefix().to_owned();
                 let expected = assignment(client.generation, &format!("{owner}-"));
-                assert_eq!(response.assignment, expected, "{owner} got another's assignment, or none");
+                assert_eq!(response.assignment, expected, "{owner} got a wrong or empty assignment");
                 client.step = Step::Stable;
                 client.heard(now_ms);
             }
@@ -378,7 +378,7 @@ impl Sim {
         }
     }
 
-    /// What a client does on an error; and whether it deserved it.
+    /// Handles an error as a client would, and asserts that the error was justified.
     fn refused(&mut self, index: usize, error: Error) {
         let now_ms = self.world.now_ms;
         let client = &mut self.clients[index];
@@ -392,13 +392,13 @@ impl Sim {
                 );
                 client.forget();
             }
-            // Another life of the same client has its place.
+            // Another instance of the same client has replaced it.
             Error::FencedInstanceId => client.forget(),
             Error::IllegalGeneration => client.join_again(),
             Error::NotCoordinator | Error::CoordinatorNotAvailable | Error::RebalanceInProgress => {
                 client.join_again();
             }
-            other => panic!("{} was told {other:?}", client.name),
+            other => panic!("{} got {other:?}", client.name),
         }
     }
 
@@ -410,7 +410,8 @@ impl Sim {
         }
     }
 
-    /// What was acknowledged is there, with its metadata; what is there was asked for.
+    /// Checks that acknowledged offsets are stored with their metadata, and that stored offsets were
+    /// requested.
     fn check_offsets(&self) {
         for (index, acknowledged) in &self.acknowledged {
             let partition = i32::try_from(*index).unwrap();
@@ -428,7 +429,7 @@ impl Sim {
         owner.expect("a member").prefix().to_owned()
     }
 
-    /// Left alone, the members that are there agree before long.
+    /// Runs without faults and checks that all members reach the same stable generation.
     fn calm_down(&mut self) {
         for _ in 0..60 {
             for index in 0..CLIENTS {
@@ -446,7 +447,7 @@ impl Sim {
     }
 }
 
-/// What a leader assigns: to each member its own name in its own generation, so that no other can pass for it.
+/// Returns an assignment that encodes the generation and member name, so that a mix-up is detected.
 fn assignment(generation: i32, member_id: &str) -> Bytes {
     let owner = member_id.split('-').next().unwrap_or_default();
     Bytes::from(format!("{generation}/{owner}"))

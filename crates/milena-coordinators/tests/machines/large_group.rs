@@ -1,5 +1,5 @@
-//! A group of 500 members over 5,000 partitions: how many rounds of heartbeats a rebalance takes. What it costs is printed:
-//! `cargo test --release -p milena-coordinators large_group -- --nocapture`.
+//! Checks how many heartbeat rounds a rebalance of 500 members and 5,000 partitions takes. To see the
+//! timings, run `cargo test --release -p milena-coordinators large_group -- --nocapture`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ const PARTITIONS: i32 = 100;
 
 struct Group {
     world: World<usize>,
-    /// Epoch of each member, and what it has.
+    /// The epoch and partitions of each member.
     members: Vec<(i32, Partitions)>,
 }
 
@@ -52,7 +52,7 @@ impl Group {
         });
     }
 
-    /// Every member sends a heartbeat, and does as it is told; says how long that took.
+    /// Sends a heartbeat for each member and applies the responses. Returns the elapsed microseconds.
     fn round(&mut self, members: std::ops::Range<usize>) -> u128 {
         let began = Instant::now();
         for index in members {
@@ -73,13 +73,14 @@ impl Group {
         began.elapsed().as_micros()
     }
 
-    /// The fewest and the most partitions that members have; every partition has one owner.
+    /// Returns the minimum and maximum partition count per member. Asserts that every partition has one
+    /// owner.
     fn shares(&self) -> (usize, usize) {
         let mut owners = BTreeMap::new();
         for (index, (_, owned)) in self.members.iter().enumerate() {
             for place in owned.iter().flat_map(|(id, list)| list.iter().map(move |partition| (id, partition)))
             {
-                assert_eq!(owners.insert(place, index), None, "two have {place:?}");
+                assert_eq!(owners.insert(place, index), None, "{place:?} has two owners");
             }
         }
         assert_eq!(owners.len(), usize::try_from(TOPICS * PARTITIONS).unwrap());

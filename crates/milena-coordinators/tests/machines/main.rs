@@ -1,4 +1,5 @@
-//! The state machines of groups and transactions, by scripts and by chance. One program, for each takes seconds to link.
+//! Scripted and randomized tests of the coordinators. They share one binary, because each binary takes
+//! seconds to link.
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,

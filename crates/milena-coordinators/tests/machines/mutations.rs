@@ -1,5 +1,5 @@
-//! Records of `__consumer_offsets` that are nearly right: a decoder answers with a record or an error, and what it takes
-//! for a record it can write again.
+//! Fuzzes the `__consumer_offsets` decoders with mutated records. Decoding never panics, and decoded records
+//! round-trip.
 
 use bytes::Bytes;
 use milena_coordinators::groups::log::{GroupValue, MemberValue, OffsetKey, OffsetValue, Record};
@@ -51,7 +51,7 @@ fn offsets_and_groups() {
         let key = if random.below(4) == 0 { mutate(random, key) } else { key.clone() };
         let mut value = mutate(random, value);
         if random.below(2) == 0 && value.len() > 2 {
-            // Other versions of the format, which this broker only reads.
+            // Also try the other format versions, which the broker only reads.
             value[..2].copy_from_slice(&[0, u8::try_from(random.below(6)).unwrap()]);
         }
         if let Ok(record) = Record::decode(&key, Some(&value))

@@ -1,17 +1,17 @@
-//! Runs every script in `scripts/`: requests of named clients, and what each is answered and when.
+//! Runs every script in `scripts/`. A script lists requests of named clients and the expected responses.
 //!
 //! ```text
 //! # a comment
-//! set initial_delay=3000              settings, before anything else
+//! set initial_delay=3000              configuration, which must come first
 //! at 3000                             time passes
-//! join a p=range,rr => a: …           a request, then what is answered, in order, separated by "; "
+//! join a p=range,rr => a: …           a request, then the responses, in order, separated by "; "
 //! ```
 //!
-//! A client's token is its name. A member id is the client's name or instance id and a number that counts the
-//! JoinGroups of the script: `a-1`. Writes are done at once, unless the script says `hold`; then `written` has the
-//! oldest in the log. A commit with `producer=N` is part of that producer's transaction, until `end N commit` or `abort`.
-//! `moved N` reads the log, and the first N writes under way, into another coordinator; so does
-//! `refused`, where the log does not take the oldest write.
+//! A client's token is its name. A member id such as `a-1` is the client name or instance id, and the number
+//! of the JoinGroup in the script. Writes commit immediately. After `hold`, `written` commits the oldest one.
+//! A commit with `producer=N` belongs to that producer's transaction until `end N commit` or `end N abort`.
+//! `moved N` loads the log and the first N pending writes into a new coordinator. `refused` fails the oldest
+//! write and reloads the coordinator.
 
 use std::{collections::HashMap, fmt::Write as _};
 
@@ -78,7 +78,7 @@ struct Script {
     hold: bool,
 }
 
-/// The words of a line: the first few by place, the others as `key=value`.
+/// The words of a line: positional arguments and `key=value` options.
 struct Words<'a> {
     by_place: Vec<&'a str>,
     by_name: HashMap<&'a str, &'a str>,
@@ -224,7 +224,7 @@ impl Script {
         Some(result.map_or_else(|error| format!("{error:?}"), |()| "ok".to_owned()))
     }
 
-    /// Members by id, or by instance id as `@name`.
+    /// Sends LeaveGroup. Members are given by member id, or by instance id as `@name`.
     fn leave(&mut self, rest: &[&str]) -> Option<String> {
         let member = |name: &&str| match name.split_once('@') {
             Some((id, instance)) => {
@@ -241,7 +241,8 @@ impl Script {
         })
     }
 
-    /// `commit CLIENT ID GENERATION topic/partition=offset…`; a metadata text, a time, a retention for all.
+    /// Runs `commit CLIENT ID GENERATION topic/partition=offset…`. The metadata, time and retention options
+    /// apply to all offsets.
     fn commit(&mut self, rest: &[&str], words: &Words<'_>) -> Option<String> {
         let topic = |text: &&str| {
             let (topic, partition, offset) = topic_partition(text);
@@ -274,7 +275,7 @@ impl Script {
         None
     }
 
-    /// `end PRODUCER commit`, or `abort`.
+    /// Runs `end PRODUCER commit` or `end PRODUCER abort`.
     fn end_transaction(&mut self, rest: &[&str]) -> Option<String> {
         let marker =
             Marker { producer: producer(rest[0]), coordinator_epoch: 0, is_commit: rest[1] == "commit" };
@@ -375,7 +376,7 @@ impl Script {
         None
     }
 
-    /// A new process begins with the day's time.
+    /// Restarts the broker, whose monotonic clock starts from the wall clock.
     fn restarted(&mut self) -> Option<String> {
         self.world.now_ms += std::mem::take(&mut self.world.ahead_ms);
         self.moved(&[])
@@ -426,7 +427,7 @@ fn topic_id(words: &Words<'_>) -> Option<Uuid> {
     words.get("topic-id").map(|text| Uuid::from_u128(text.parse().unwrap()))
 }
 
-/// Consumer metadata: version 0, topics separated by "+", no user data.
+/// Encodes consumer metadata of version 0 without user data, from topics separated by "+".
 fn subscription(topics: &str) -> Vec<u8> {
     let topics: Vec<&str> = topics.split('+').filter(|topic| !topic.is_empty()).collect();
     let mut out = vec![0, 0];
@@ -439,7 +440,7 @@ fn subscription(topics: &str) -> Vec<u8> {
     out
 }
 
-/// `a-1` in scripts is the member id of client or instance a with random bits 1.
+/// Expands a script id such as `a-1` to the member id of client or instance `a` with UUID 1.
 fn lengthen(id: &str) -> String {
     match id.rsplit_once('-') {
         Some((name, number)) => match number.parse() {

@@ -1,4 +1,4 @@
-//! Share groups: members, and the jobs by which their partitions get a state.
+//! Share group membership, and the jobs that initialize share state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::support::{TopicList, World};
 
 const GROUP: &str = "workers";
 
-/// A coordinator whose assignor and jobs wait for the test.
+/// A coordinator whose assignor and jobs run only when the test drives them.
 struct Shares {
     world: World<()>,
     topics: TopicList,
@@ -70,7 +70,7 @@ impl Shares {
         self.act(|coordinator, now_ms, effects| coordinator.share_job_done(job, failures, now_ms, effects));
     }
 
-    /// Everything that is under way succeeds; the one answer that comes of it.
+    /// Completes all pending work successfully and returns the single resulting response.
     fn answer(&mut self) -> Response {
         loop {
             if let Some(work) = self.assigning.pop() {
@@ -112,7 +112,7 @@ impl Shares {
         self.act(|coordinator, now_ms, effects| coordinator.delete_group(GROUP, (), now_ms, effects));
     }
 
-    /// Leaves the last record of each key, without tombstones.
+    /// Compacts the log: keeps the last record of each key and drops tombstones.
     fn compact(&mut self) {
         let last: BTreeMap<_, _> =
             self.world.log.iter().enumerate().map(|(at, it)| (it.0.key.clone(), at)).collect();
@@ -209,7 +209,7 @@ fn members_are_fenced_counted_and_given_up() {
     assert_eq!(shares.refusal("a", 99, &[]), Error::FencedMemberEpoch);
     shares.world.advance_to(30_000);
     let next = shares.beat("a", epoch, &[]).member_epoch;
-    // The answer that told of the next epoch was lost.
+    // The response with the next epoch was lost.
     assert!(next > epoch && shares.beat("a", epoch, &[]).member_epoch == next);
     shares.world.advance_to(45_000);
     assert_eq!(shares.refusal("c", other.member_epoch, &[]), Error::UnknownMemberId);

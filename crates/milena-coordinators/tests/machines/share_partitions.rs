@@ -1,4 +1,4 @@
-//! A share partition, case by case. The figures are those of Kafka's own tests.
+//! Share partition scenarios. The numbers come from Kafka's own tests.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// A log of batches, each by its first and its last offset.
+    /// Creates a scenario whose log has batches with the given first and last offsets.
     fn new(batches: &[(i64, i64)], limits: Limits) -> Scene {
         let log =
             batches.iter().map(|(first, last)| LogBatch { offsets: *first..last + 1, is_aborted: false });
@@ -34,7 +34,7 @@ impl Scene {
         Scene { partition, log: log.collect(), limits, now_ms: 0 }
     }
 
-    /// First offset, last offset and delivery count.
+    /// Acquires records and returns the first offset, last offset and delivery count of each range.
     fn fetch(&mut self, member: &str, max_records: i64, is_strict: bool) -> Vec<(i64, i64, i16)> {
         let wish = Wish { max_records, batch_size: max_records, is_strict };
         let Some(offsets) = self.partition.offsets_to_read(&wish, &self.limits) else { return Vec::new() };
@@ -62,7 +62,7 @@ impl Scene {
     }
 }
 
-/// What a broker reads for these offsets: one batch at least.
+/// Returns the batches that a broker reads for these offsets, which is at least one batch.
 pub fn read<'a>(log: &'a [LogBatch], offsets: &Range<i64>) -> &'a [LogBatch] {
     let rest = &log[log.partition_point(|batch| batch.offsets.end <= offsets.start)..];
     let count = rest.partition_point(|batch| batch.offsets.end < offsets.end) + 1;

@@ -1,5 +1,5 @@
-//! Consumers, the leader of a share partition and its coordinator by chance: consumers and leaders die, the coordinator moves and
-//! loses what it has not committed, writes come late and twice.
+//! Simulates consumers, a share partition leader and its coordinator. Consumers and leaders crash, the
+//! coordinator moves and loses uncommitted writes, and writes are delayed and duplicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,15 +38,15 @@ struct World {
     leader: SharePartition,
     /// The version that the coordinator has confirmed.
     written: u64,
-    /// The write under way, with its token.
+    /// The pending write, with its token.
     writing: Option<(u64, u64, State)>,
-    /// Every write so far: any may come again.
+    /// All writes so far, any of which may be duplicated.
     sent: Vec<State>,
-    /// Whose lock each record is under, and until when.
+    /// The lock holder and lock deadline of each record.
     locks: BTreeMap<i64, (&'static str, i64)>,
-    /// Records that were accepted or rejected at this leader, and the version that says so.
+    /// Records accepted or rejected at this leader, with the version of that change.
     unconfirmed: Vec<(i64, u64)>,
-    /// Those of which their consumers know that.
+    /// Records whose acknowledgement was confirmed to the consumer.
     confirmed: BTreeSet<i64>,
     deliveries: BTreeMap<i64, i16>,
     accepted: BTreeSet<i64>,
@@ -98,7 +98,7 @@ impl World {
             is_strict: self.dice.below(2) == 0,
         };
         let Some(offsets) = self.leader.offsets_to_read(&wish, &self.limits) else { return };
-        // Another consumer comes between the read and the lock.
+        // Another consumer fetches between the read and the acquisition.
         if self.dice.below(5) == 0 {
             self.fetch();
         }
@@ -115,8 +115,8 @@ impl World {
             assert!(one.offsets.end <= batches[batches.len() - 1].offsets.end);
             for offset in one.offsets {
                 assert!(!self.batch_of(offset).is_some_and(|batch| batch.is_aborted), "{offset} is aborted");
-                assert!(!self.confirmed.contains(&offset), "{offset} comes again");
-                assert!(self.unconfirmed.iter().all(|(done, _)| *done != offset), "{offset} comes again");
+                assert!(!self.confirmed.contains(&offset), "{offset} was redelivered");
+                assert!(self.unconfirmed.iter().all(|(done, _)| *done != offset), "{offset} was redelivered");
                 let before = self.locks.insert(offset, (member, self.now_ms + self.limits.lock_ms));
                 assert_eq!(before, None, "{offset} is locked twice");
                 let counted = self.deliveries.insert(offset, one.deliveries);
@@ -242,7 +242,7 @@ fn simulate(seed: u64) {
     }
     let mut steps = 0..20_000;
     while world.leader.start_offset() < end || world.written < world.leader.version() {
-        assert!(steps.next().is_some(), "the queue stands still: {:?}", world.leader);
+        assert!(steps.next().is_some(), "the share partition is stalled: {:?}", world.leader);
         world.step(false);
     }
     world.coordinator.move_away(0);

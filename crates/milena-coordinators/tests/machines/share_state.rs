@@ -1,4 +1,4 @@
-//! The share coordinator with a log behind it.
+//! Tests of the share coordinator with an in-memory log.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ impl Hosted {
         self.act(Machine::tick);
     }
 
-    /// Another broker loads the log, which has so many of the writes that were not committed.
+    /// Moves the coordinator to another broker after `kept` uncommitted writes have reached the log.
     pub fn move_away(&mut self, kept: usize) {
         self.log.extend(self.uncommitted.drain(..).take(kept).flat_map(|write| write.records));
         let mut replay = Replay::default();
@@ -142,7 +142,7 @@ fn earlier_leaders_and_those_of_before_a_reset_are_fenced() {
     hosted.ask(&key, &initialize(2, -1)).unwrap();
     hosted.ask(&key, &initialize(2, 0)).unwrap();
     let start = |hosted: &mut Hosted| hosted.ask(&key, &Request::Summarize).unwrap().summary.start_offset;
-    assert_eq!(start(&mut hosted), 9, "what comes late or twice takes nothing back");
+    assert_eq!(start(&mut hosted), 9, "delayed and duplicate requests do not revert progress");
     hosted.ask(&key, &initialize(3, 1)).unwrap();
     assert_eq!(hosted.ask(&key, &write(2, 4, 12, &[])), Err(Error::FencedStateEpoch));
     assert_eq!(hosted.ask(&key, &initialize(2, 0)), Err(Error::FencedStateEpoch));

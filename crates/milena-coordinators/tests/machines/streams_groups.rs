@@ -1,4 +1,4 @@
-//! Streams groups: members that do as they are told, and what must hold whatever happens to them and their coordinator.
+//! Streams group scenarios, and invariants that must hold under member and coordinator failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn internal(name: &str, partitions: i32) -> InternalTopic {
     InternalTopic { name: name.to_owned(), partitions, ..InternalTopic::default() }
 }
 
-/// Counts what is in `in`.
+/// Returns a topology that counts the records of topic `in`.
 fn counting() -> Topology {
     let (source_topics, changelogs) = (vec!["in".to_owned()], vec![internal("counts", 0)]);
     Topology::new(
@@ -40,7 +40,7 @@ fn counting() -> Topology {
 struct Thread {
     epoch: i32,
     has: Tasks,
-    /// What it was told last, and does not have yet.
+    /// An assignment that it has received but not applied.
     told: Option<Tasks>,
     offsets: TaskOffsets,
     end_offsets: TaskOffsets,
@@ -99,7 +99,7 @@ impl App {
         });
     }
 
-    /// All that is under way succeeds; the one answer that comes of it.
+    /// Completes all pending work successfully and returns the single resulting response.
     fn answer(&mut self) -> Response {
         while !self.world.work.is_empty() {
             self.world.work_done();
@@ -109,7 +109,7 @@ impl App {
         self.world.replies.remove(0).1
     }
 
-    /// A heartbeat whose answer the thread hears, and has not acted on yet.
+    /// Sends a heartbeat and stores the response without applying the assignment.
     fn hear(&mut self, id: &str) -> HeartbeatResponse {
         let request = self.request(id);
         self.send(request);
@@ -130,7 +130,7 @@ impl App {
         thread.has = thread.told.take().unwrap_or(thread.has.clone());
     }
 
-    /// Heartbeats of all, until nothing changes any more.
+    /// Runs heartbeat rounds until the group is stable.
     fn settle(&mut self) {
         for _ in 0..8 {
             for id in self.threads.keys().cloned().collect::<Vec<_>>() {
@@ -155,7 +155,7 @@ impl App {
         self.threads[id].has.iter().filter(|held| held.0 == role).map(|held| held.1.partition).collect()
     }
 
-    /// No task runs twice, and no process has one twice.
+    /// Asserts that no task is active twice and that no process has a task twice.
     fn check(&self) {
         let (mut running, mut open) = (BTreeSet::new(), BTreeSet::new());
         for (id, thread) in &self.threads {
@@ -189,7 +189,7 @@ impl App {
         response.map(drop)
     }
 
-    /// `a-1` runs all tasks, each of which has read so many records.
+    /// Creates an application in which `a-1` runs all tasks, each of which has processed `records` records.
     fn after_reading(partitions: i32, records: i64, change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut app = Self::new(partitions, change);
         app.join("a-1");
@@ -204,7 +204,7 @@ impl App {
         self.settle();
     }
 
-    /// Time passes, and all go on sending heartbeats.
+    /// Advances time while all members keep sending heartbeats.
     fn pass(&mut self, ms: i64) {
         for _ in 0..ms / 10_000 {
             self.world.advance_to(self.world.now_ms + 10_000);
@@ -230,7 +230,7 @@ fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
     assert_eq!((app.describe().epoch, app.has("b-1", Role::Active)), (epoch, vec![]));
     app.report("b-1", 4, 50_001, 60_001);
     assert_eq!((app.has("b-1", Role::Active), app.has("b-1", Role::Warmup)), (vec![4], vec![3, 5]));
-    // The next coordinator goes on with them.
+    // The next coordinator continues the warm-ups.
     app.world.move_coordinator(0);
     app.report("b-1", 3, 9, 9);
     app.report("b-1", 5, 9, 9);
@@ -265,7 +265,7 @@ fn a_standby_stays_open_until_its_task_runs_there() {
     app.join("a-1");
     app.join("b-1");
     assert_eq!((app.has("b-1", Role::Active), app.has("b-1", Role::Standby)), (vec![1], vec![0]));
-    // a-1 falls silent.
+    // `a-1` stops sending heartbeats.
     app.threads.remove("a-1");
     app.pass(40_000);
     assert_eq!(app.has("b-1", Role::Standby), [0]);
@@ -343,7 +343,7 @@ fn repartition_topics_follow_what_feeds_them_and_what_they_are_joined_with() {
     let heartbeat = app.hear("a-1").unwrap();
     let wanted = [internal("second", 5), internal("fixed", 7), internal("wide", 7), internal("first", 5)];
     assert_eq!((&heartbeat.missing_topics[..], heartbeat.creates_topics), (&wanted[..], true));
-    assert!(!app.hear("b-1").unwrap().creates_topics, "the first member is making them");
+    assert!(!app.hear("b-1").unwrap().creates_topics, "the first member is creating them");
     app.topics.0.extend(wanted.map(|topic| (topic.name, topic.partitions)));
     app.settle();
     assert_eq!(app.threads.values().map(|thread| thread.has.len()).sum::<usize>(), 7 + 5 + 2);
@@ -394,7 +394,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
                 0..=3 => _ = app.hear(id),
                 4..=6 => app.obey(id),
                 7 => {
-                    // The answer is lost.
+                    // The response is lost.
                     app.obey(id);
                     let request = app.request(id);
                     app.send(request);
@@ -432,7 +432,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
             app.check();
         }
         app.join("a-1");
-        // All have caught up with all.
+        // Every member has caught up on every task.
         for thread in app.threads.values_mut() {
             thread.offsets = (0..5).map(|partition| (task(partition), 10)).collect();
             thread.end_offsets = thread.offsets.clone();
@@ -474,7 +474,7 @@ fn an_application_that_sends_no_description_is_asked_less_and_less_often() {
         asked_at.extend(app.hear("a-1").unwrap().wants_description.map(|_| second));
     }
     assert_eq!(asked_at, [0, 30, 90, 210]);
-    // Its session ends, and it begins anew.
+    // The session expires, and the application restarts.
     app.world.advance_to(300_000);
     assert_eq!(app.hear("b-1").unwrap().wants_description, Some(0));
 }

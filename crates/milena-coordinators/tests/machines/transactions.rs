@@ -1,5 +1,5 @@
-//! Producers that write to partitions in transactions, in any order, with a coordinator that moves or loses what is not
-//! written, and markers that are late: a transaction is committed everywhere or nowhere, and as its producer was told.
+//! Simulates transactional producers with coordinator moves, lost writes and delayed markers. Each
+//! transaction must commit in all partitions or none, and match the response that its producer got.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -21,22 +21,22 @@ const TIMEOUT_MS: i32 = 10_000;
 
 #[derive(Debug, Clone, Copy)]
 enum Op {
-    /// A producer does what comes next; where it may choose, this decides.
+    /// A producer takes its next step. The byte selects among its options.
     Act(usize, u8),
-    /// A producer is started anew.
+    /// A producer restarts.
     Restart(usize),
-    /// A producer goes on after an error, in its next epoch.
+    /// A producer recovers from an error by bumping its epoch.
     GoOn(usize),
-    /// The last EndTxn of a producer arrives once more, from a connection given up.
+    /// A producer's last EndTxn arrives again from an abandoned connection.
     RepeatEnd(usize),
-    /// So does its last InitProducerId.
+    /// A producer's last InitProducerId arrives again.
     RepeatInit(usize),
     Written,
-    /// The log refuses a record: the coordinator is loaded anew.
+    /// An append fails, and the coordinator is reloaded.
     Refused,
-    /// The coordinator moves; so many writes under way have reached the log.
+    /// The coordinator moves after this many pending writes have reached the log.
     Move(usize),
-    /// A marker is sent, arrives, or is given up while it is on its way, and arrives late.
+    /// This and the next three variants: a marker is sent, arrives, arrives late, or times out in flight.
     Send(usize),
     Arrive(usize),
     ArriveLate(usize),
@@ -67,9 +67,9 @@ fn op() -> impl Strategy<Value = Op> {
 enum Step {
     Init,
     Idle,
-    /// May write to the partitions that it was let into.
+    /// May write to the partitions that it has added.
     Open,
-    /// Has asked for the end, and asks until it is told.
+    /// Has sent EndTxn, and retries until it gets a result.
     Ending {
         is_commit: bool,
     },
@@ -79,7 +79,7 @@ enum Step {
 struct Client {
     step: Step,
     producer: Option<Producer>,
-    /// Its transaction, and where it may write.
+    /// The id of its current transaction.
     transaction: u64,
     added: BTreeSet<usize>,
     asked: Option<(u64, Asked)>,
@@ -94,7 +94,7 @@ enum Asked {
     End,
 }
 
-/// What a partition knows of a producer, and the open transaction there.
+/// A partition's producer state and transactions.
 #[derive(Debug, Default)]
 struct Log {
     epochs: HashMap<i64, (i16, i32)>,
@@ -113,7 +113,7 @@ impl Log {
         true
     }
 
-    /// False: a newer coordinator has been here.
+    /// Appends a marker. Returns false if a newer coordinator epoch fences it.
     fn mark(&mut self, marker: Marker) -> bool {
         let known = self.epochs.entry(marker.producer.id).or_insert((-1, -1));
         if known.0 > marker.producer.epoch {
@@ -135,7 +135,8 @@ impl Log {
 struct Sent {
     marker: Marker,
     partition: usize,
-    /// The coordinator that sent it; nobody hears the answer once it has given up.
+    /// The incarnation of the coordinator that sent it, or `None` after a timeout, when the response is
+    /// ignored.
     life: Option<usize>,
 }
 
@@ -151,7 +152,7 @@ struct Sim {
     partitions: Vec<Log>,
     network: Vec<Sent>,
     next: u64,
-    /// What producers were told of their transactions.
+    /// The outcome that producers were given for each transaction.
     promised: BTreeMap<u64, bool>,
     tokens: BTreeSet<u64>,
 }
@@ -212,7 +213,7 @@ impl Sim {
                     self.call(|coordinator, now, effects| coordinator.init(init, token, now, effects));
                 }
             }
-            // The first generation cannot tell a late request from that of the next transaction.
+            // The original protocol cannot distinguish a delayed EndTxn from that of the next transaction.
             Op::RepeatEnd(index) if self.generation == Generation::EpochPerTransaction => {
                 if let Some(end) = self.clients[index].last_end.clone() {
                     let token = self.fresh();
@@ -368,7 +369,7 @@ impl Sim {
                 ),
                 _,
             ) => {}
-            // It has been aborted by a timeout, or another producer has taken over.
+            // The transaction timed out, or another producer took over.
             (Err(Error::ProducerFenced | Error::InvalidProducerIdMapping | Error::InvalidTxnState), _) => {
                 (client.producer, client.step) = (None, Step::Init);
             }
@@ -376,7 +377,7 @@ impl Sim {
         }
     }
 
-    /// One marker to one partition, unless this coordinator waits for an answer from there.
+    /// Sends one marker to a partition that has no outstanding marker from this coordinator.
     fn send(&mut self, choice: usize) {
         let mut due = Vec::new();
         for untold in self.coordinator.markers() {
@@ -429,7 +430,7 @@ impl Sim {
         self.now_ms = until_ms;
     }
 
-    /// Left alone, everything that was begun ends, by its producer or by its timeout.
+    /// Runs without faults until every transaction has ended or timed out.
     fn calm_down(&mut self) {
         for client in &mut self.clients {
             client.asked = None;

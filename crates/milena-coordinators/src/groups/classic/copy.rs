@@ -1,15 +1,16 @@
-//! A classic group whose coordinator is in another cluster, as its members here were told of it.
+//! The local copy of a classic group that a mirror's source coordinates, built from the proxied responses.
 
 use bytes::Bytes;
 
 use super::{Context, Group, JoinRequest, JoinResponse};
 use crate::groups::log::{GroupValue, MemberValue};
 
-/// Stands in a record for the time of the group's state, and says that the record is of a copy.
+/// The sentinel state timestamp that marks a group record as a copy.
 const COPIED: i64 = -2;
 
-/// The newest generation that a member here was told of. A member without an assignment has not got one in this generation;
-/// one without a session is only known from the leader's list.
+/// The newest generation seen by a locally connected member. An empty assignment means that the member has
+/// not synced in this generation. A member without a session timeout is known only from the leader's member
+/// list.
 #[derive(Debug)]
 pub(crate) struct CopiedGeneration(GroupValue);
 
@@ -31,22 +32,22 @@ impl Default for CopiedGeneration {
 }
 
 impl CopiedGeneration {
-    /// What a record says, if it is of a copy.
+    /// Returns the copied generation if the record is marked as a copy.
     pub(crate) fn from_record(value: &GroupValue) -> Option<Self> {
         (value.current_state_timestamp_ms == COPIED).then(|| Self(value.clone()))
     }
 
-    /// The members that are connected here.
+    /// Returns the locally connected members.
     pub(crate) fn members(&self) -> impl Iterator<Item = &MemberValue> {
         self.0.members.iter().filter(|member| is_here(member))
     }
 
-    /// A member has joined a generation.
+    /// Records that a member joined a generation.
     pub(crate) fn joined(&mut self, request: JoinRequest, response: JoinResponse) {
         let group = &mut self.0;
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
-            // The other members here are about to get their answers.
+            // Keep the other local members, because their JoinGroup responses are about to arrive.
             group.members.retain(is_here);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
@@ -87,7 +88,7 @@ impl CopiedGeneration {
         group.leader = Some(response.leader);
     }
 
-    /// A member has got its assignment.
+    /// Records a member's assignment.
     pub(crate) fn assigned(&mut self, member_id: &str, generation_id: i32, assignment: &[u8]) {
         let member = self.0.members.iter_mut().find(|member| member.member_id == member_id);
         if let Some(member) = member.filter(|member| is_here(member) && self.0.generation == generation_id) {
@@ -95,7 +96,8 @@ impl CopiedGeneration {
         }
     }
 
-    /// A member is gone: what it had must be shared out anew.
+    /// Removes a member. Clearing the leader forces a rebalance after the cutover, which reassigns its
+    /// partitions.
     pub(crate) fn remove(&mut self, member_id: &str) {
         let before = self.0.members.len();
         self.0.members.retain(|member| member.member_id != member_id);
@@ -104,13 +106,14 @@ impl CopiedGeneration {
         }
     }
 
-    /// Whether every member of the generation is here and has its assignment. Only the leader is told who they are.
+    /// Returns whether every member of the generation is local and has an assignment. The leader must be
+    /// local, because only its response lists all members.
     fn is_whole(&self) -> bool {
         self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
-    /// What the log keeps. Without members here it is an ordinary empty group.
+    /// Returns the record to persist. Without local members it is an ordinary empty group.
     pub(crate) fn record(&self, time_of_day_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {
@@ -120,19 +123,20 @@ impl CopiedGeneration {
         GroupValue { protocol, leader, members, current_state_timestamp_ms: time_of_day_ms, ..group }
     }
 
-    /// The group of the members that are here.
+    /// Builds a group from the local members.
     pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, time_of_day_ms: i64) -> Group<R> {
         let mut value = self.record(time_of_day_ms);
         value.members.retain(is_here);
         Group::load(group_id, value)
     }
 
-    /// The same group, coordinated here from now on. Its members rebalance unless they have all the work among them.
+    /// Builds the group that this coordinator serves from now on. It rebalances unless the local members hold
+    /// all assignments.
     pub(crate) fn resume<R>(&self, group_id: std::sync::Arc<str>, cx: &mut Context<'_, R>) -> Group<R> {
         let mut group = self.group(group_id, cx.time_of_day_ms());
         group.touch_all(cx.now_ms);
         if !group.is_empty() && !self.is_whole() {
-            group.prepare_rebalance("the group is taken over from the source of a mirror", "", cx);
+            group.prepare_rebalance("group taken over from a mirror's source", "", cx);
         }
         group
     }

@@ -1,13 +1,13 @@
-//! What people and admin clients see of a group.
+//! Group descriptions for admin clients.
 
 use super::requests::Description;
 use super::{Group, State};
 
 impl<R> Group<R> {
-    /// The group as DescribeGroups shows it.
+    /// Describes the group for DescribeGroups.
     #[must_use]
     pub fn describe(&self) -> Description {
-        // Between generations the members have not agreed on a protocol.
+        // During a rebalance the members have not agreed on a protocol.
         let protocol = self.protocol_name.as_deref().filter(|_| self.state == State::Stable);
         Description {
             state: self.state.name(),
@@ -17,7 +17,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// The protocol type, empty for a group that nobody has joined.
+    /// Returns the protocol type, which is empty if no member has ever joined.
     #[must_use]
     pub fn protocol_type(&self) -> &str {
         self.protocol_type.as_deref().unwrap_or_default()

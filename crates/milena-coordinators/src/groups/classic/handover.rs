@@ -1,4 +1,4 @@
-//! A group moves from one protocol to the other while it is at work.
+//! Online migration of a group between the classic and the consumer protocol.
 
 use std::sync::Arc;
 
@@ -9,34 +9,36 @@ use super::requests::Protocol;
 use super::{CONSUMER, Context, Group, State};
 use crate::groups::log::{MemberValue, Record};
 
-/// A group of consumers, as both protocols can have it.
+/// A protocol-independent snapshot of a consumer group.
 #[derive(Debug)]
 pub(crate) struct Handover {
     pub(crate) generation_id: i32,
-    /// The assignor of the members' assignments, if they are a leader's.
+    /// The client-side assignor, if a leader computed the assignments.
     pub(crate) protocol_name: Option<String>,
     pub(crate) members: Vec<HandedOver>,
-    /// Whether vacancies or spares wait, which are not handed over.
+    /// Whether the group has vacancies or spares. They are not migrated.
     pub(crate) has_seats: bool,
 }
 
-/// A member that speaks the classic protocol.
+/// A migrating member that uses the classic protocol.
 #[derive(Debug)]
 pub(crate) struct HandedOver {
-    /// What it said about itself, and what it was assigned.
+    /// The member's metadata and assignment.
     pub(crate) value: MemberValue,
-    /// All that it offers.
+    /// All protocols that the member supports.
     pub(crate) protocols: Vec<Protocol>,
 }
 
 impl<R> Group<R> {
-    /// What a group of the consumer protocol takes over; nothing if the members are no consumers.
+    /// Exports the group for migration to the consumer protocol. Returns `None` if the members are not
+    /// consumers.
     pub(crate) fn hand_over(&self) -> Option<Handover> {
         if !self.uses_consumer_protocol() {
             return None;
         }
         let members = self.members.values().map(|member| {
-            // Before the first generation they have not agreed on one. They say the same about themselves in all.
+            // No protocol is selected before the first generation. The subscription is the same in all of
+            // them.
             let first = member.protocols.first().map(|protocol| protocol.name.as_str());
             let protocol = self.protocol_name.as_deref().or(first);
             let value = member.record(protocol, member.assignment.clone());
@@ -50,7 +52,7 @@ impl<R> Group<R> {
         })
     }
 
-    /// Takes over the members of a group of the consumer protocol, which then share their partitions out themselves.
+    /// Imports the members of a consumer-protocol group and starts a rebalance with client-side assignment.
     pub(crate) fn take_over(
         group_id: Arc<str>,
         handover: Handover,
@@ -68,7 +70,7 @@ impl<R> Group<R> {
         group.subscribed_topics = group.find_subscribed_topics();
         let record = group.record(|member: &Member<R>| -> Bytes { member.assignment.clone() });
         group.touch_all(cx.now_ms);
-        group.prepare_rebalance("the last member of the consumer protocol has left", "", cx);
+        group.prepare_rebalance("last consumer-protocol member left", "", cx);
         (group, record)
     }
 }

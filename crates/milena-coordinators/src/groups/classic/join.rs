@@ -10,9 +10,9 @@ use crate::groups::config::{MAX_PENDING_MEMBERS, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::groups::effects::Response;
 
 impl<R> Group<R> {
-    /// Takes a JoinGroup. The answer comes at once, or with the next generation.
+    /// Handles JoinGroup. Responds immediately or when the next generation starts.
     pub(crate) fn join(&mut self, mut request: JoinRequest, token: R, cx: &mut Context<'_, R>) {
-        // A name given twice would be counted twice among the offers.
+        // A duplicate protocol name would be counted twice in `offers`.
         let mut seen = HashSet::new();
         request.protocols.retain(|protocol| seen.insert(protocol.name.clone()));
 
@@ -45,7 +45,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Sends a member back with an id, so that a client that gives up and asks anew is not two members.
+    /// Responds with MEMBER_ID_REQUIRED and a new id, so that a client that times out and retries does not
+    /// join twice.
     fn hand_out_member_id(
         &mut self,
         member_id: String,
@@ -64,7 +65,7 @@ impl<R> Group<R> {
 
     fn join_existing(&mut self, request: JoinRequest, token: R, cx: &mut Context<'_, R>) {
         let member_id = request.member_id.clone();
-        // Ids are handed out to dynamic members alone, so that an instance id with one is not this member's.
+        // Pending ids are issued only to dynamic members, so a request with an instance id cannot use one.
         if request.group_instance_id.is_none() && self.pending_members.contains_key(&member_id) {
             return self.add_new(member_id, request, token, cx);
         }
@@ -78,18 +79,18 @@ impl<R> Group<R> {
         let unchanged =
             self.members.get(&member_id).is_some_and(|member| member.protocols == request.protocols);
         let reason = match self.state {
-            State::PreparingRebalance => "a member joins",
-            // The member has missed the answer, so it is given once more.
+            State::PreparingRebalance => "member rejoined",
+            // The member missed the response, so send it again.
             State::CompletingRebalance if unchanged => return self.repeat_join(&member_id, token, cx),
-            // A leader that joins again asks for a new assignment: it has seen what the group cannot see,
-            // such as more partitions.
-            State::Stable if self.is_leader(&member_id) => "the leader joins again",
-            // Its last JoinGroup may have taken a vacancy, which the log does not have yet.
+            // A leader rejoins to trigger a new assignment, because it saw a change that the coordinator
+            // cannot see, such as new partitions.
+            State::Stable if self.is_leader(&member_id) => "leader rejoined",
+            // The member's last JoinGroup may have taken a vacancy that is not committed yet.
             State::Stable if unchanged && cx.config.restart_grace_ms(&self.group_id) > 0 => {
                 return self.answer_as_follower(&member_id, token, cx);
             }
             State::Stable if unchanged => return self.repeat_join(&member_id, token, cx),
-            State::CompletingRebalance | State::Stable => "a member's metadata changes",
+            State::CompletingRebalance | State::Stable => "member metadata changed",
             State::Empty | State::Dead => return refuse(Error::UnknownMemberId, member_id, token, cx),
         };
         self.update_member(&member_id, request, token, cx);
@@ -101,7 +102,7 @@ impl<R> Group<R> {
         cx.out.reply(token, Response::Join(response));
     }
 
-    /// Takes over what a member says about itself, and lets its JoinGroup wait.
+    /// Updates a member's metadata and parks its JoinGroup request.
     pub(super) fn update_member(
         &mut self,
         member_id: &str,
@@ -128,7 +129,7 @@ impl<R> Group<R> {
             self.new_member_added = true;
         }
         self.add(member, protocol_type);
-        self.rebalance_or_complete_join("a new member joins", &member_id, cx);
+        self.rebalance_or_complete_join("new member joined", &member_id, cx);
     }
 }
 

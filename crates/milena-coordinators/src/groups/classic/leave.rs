@@ -5,7 +5,7 @@ use super::{Context, Group, State};
 use crate::groups::Error;
 
 impl<R> Group<R> {
-    /// Takes a LeaveGroup: each member named goes, or is told why not.
+    /// Handles LeaveGroup and returns a result for each member.
     ///
     /// # Errors
     /// The group is being deleted.
@@ -22,8 +22,9 @@ impl<R> Group<R> {
         for member in members {
             let result = self.leaving_member_id(&member);
             if let Ok(member_id) = &result {
-                cx.out.events.push(self.removed_event(member_id, "it left"));
-                // An administrator, who names no member id, wants the partitions to go to others.
+                cx.out.events.push(self.removed_event(member_id, "left the group"));
+                // An admin request has no member id. It wants the partitions reassigned, so it leaves no
+                // vacancy.
                 if member.member_id.is_empty() || !self.vacate(member_id, 0, cx) {
                     self.remove(member_id, Error::UnknownMemberId, cx);
                     last_gone = Some(member_id.clone());
@@ -34,7 +35,7 @@ impl<R> Group<R> {
         if let Some(member_id) = last_gone {
             match self.state {
                 State::CompletingRebalance | State::Stable => {
-                    self.prepare_rebalance("a member left", &member_id, cx);
+                    self.prepare_rebalance("member left", &member_id, cx);
                 }
                 State::Empty | State::PreparingRebalance | State::Dead => self.maybe_complete_join(cx),
             }
@@ -45,7 +46,7 @@ impl<R> Group<R> {
     fn leaving_member_id(&self, member: &LeavingMember) -> Result<String, Error> {
         let instance_id = member.group_instance_id.as_deref();
         if member.member_id.is_empty() {
-            // An administrator removes a static member, whose id only the group knows.
+            // An admin removes a static member by instance id, without knowing its member id.
             let member_id = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
             return member_id.cloned().ok_or(Error::UnknownMemberId);
         }

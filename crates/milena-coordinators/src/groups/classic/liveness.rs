@@ -1,11 +1,11 @@
-//! Which members are still there: heartbeats, sessions and the other deadlines of a group.
+//! Heartbeats, session timeouts and the group's other timers.
 
 use super::member::NEVER;
 use super::requests::HeartbeatRequest;
 use super::{Context, Group, State};
 use crate::groups::Error;
 
-/// Something that has a deadline.
+/// A kind of deadline.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     PendingMember(String),
@@ -16,10 +16,10 @@ enum Timer {
 }
 
 impl<R> Group<R> {
-    /// Takes a Heartbeat.
+    /// Handles Heartbeat.
     ///
     /// # Errors
-    /// The member is not of this group or generation, or has to join again.
+    /// The member is not in this group or generation, or must rejoin.
     pub(crate) fn heartbeat(&mut self, request: &HeartbeatRequest, now_ms: i64) -> Result<(), Error> {
         if self.state == State::Dead {
             return Err(Error::CoordinatorNotAvailable);
@@ -41,7 +41,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// A member has been heard of: its session begins anew.
+    /// Renews a member's session.
     pub(super) fn touch(&mut self, member_id: &str, now_ms: i64) {
         if let Some(member) = self.members.get_mut(member_id) {
             let deadline_ms = now_ms.saturating_add(i64::from(member.session_timeout_ms));
@@ -50,7 +50,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// All sessions begin anew: the group has a new coordinator.
+    /// Renews every session, because the group has a new coordinator.
     pub(super) fn touch_all(&mut self, now_ms: i64) {
         for member in self.members.values_mut() {
             let deadline_ms = now_ms.saturating_add(i64::from(member.session_timeout_ms));
@@ -59,7 +59,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Does what is due.
+    /// Handles expired deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_, R>) {
         let now_ms = cx.now_ms;
         let mut due: Vec<(i64, Timer)> =
@@ -80,7 +80,8 @@ impl<R> Group<R> {
         pending.chain(sessions).chain(join).chain(sync).chain([(self.seats.deadline_ms(), TimerRef::Seats)])
     }
 
-    /// One expiry may take away the cause of the next, so each looks again.
+    /// Handles an expired timer. Rechecks the deadline, because an earlier expiry in the same tick may have
+    /// canceled it.
     fn expire(&mut self, timer: Timer, cx: &mut Context<'_, R>) {
         let now_ms = cx.now_ms;
         match timer {
@@ -110,32 +111,32 @@ impl<R> Group<R> {
             return;
         }
         if member.is_excused() {
-            // Its session begins again when its request is answered.
+            // The session restarts when the pending request gets its response.
             member.session_deadline_ms = NEVER;
             return;
         }
         let silent_ms = i64::from(member.session_timeout_ms);
-        cx.out.events.push(self.removed_event(member_id, "its session has ended"));
+        cx.out.events.push(self.removed_event(member_id, "session timed out"));
         if self.vacate(member_id, silent_ms, cx) {
             return;
         }
         self.remove(member_id, Error::UnknownMemberId, cx);
         match self.state {
             State::CompletingRebalance | State::Stable => {
-                self.prepare_rebalance("a member's session has ended", member_id, cx);
+                self.prepare_rebalance("member session timed out", member_id, cx);
             }
             State::Empty | State::PreparingRebalance | State::Dead => self.member_gone(cx),
         }
     }
 
-    /// The join phase may have waited for the one that is gone.
+    /// Completes the join phase if it was waiting only for the removed member.
     fn member_gone(&mut self, cx: &mut Context<'_, R>) {
         if self.state == State::PreparingRebalance && self.all_joined() {
             self.complete_join(cx);
         }
     }
 
-    /// Members that joined but did not sync within the rebalance timeout are gone (KAFKA-9752).
+    /// Removes members that joined but did not sync within the rebalance timeout (KAFKA-9752).
     fn expire_pending_sync(&mut self, cx: &mut Context<'_, R>) {
         self.sync_deadline_ms = None;
         if !matches!(self.state, State::CompletingRebalance | State::Stable) {
@@ -145,13 +146,13 @@ impl<R> Group<R> {
         let Some(first) = silent.first().cloned() else { return };
         for member_id in silent {
             self.remove(&member_id, Error::UnknownMemberId, cx);
-            cx.out.events.push(self.removed_event(&member_id, "it did not ask for its assignment in time"));
+            cx.out.events.push(self.removed_event(&member_id, "no SyncGroup in time"));
         }
-        self.prepare_rebalance("a member did not ask for its assignment", &first, cx);
+        self.prepare_rebalance("member sent no SyncGroup in time", &first, cx);
     }
 }
 
-/// A [`Timer`] that borrows its name: deadlines are looked through far more often than they are due.
+/// A [`Timer`] that borrows its member id, because deadlines are scanned far more often than they expire.
 enum TimerRef<'a> {
     PendingMember(&'a str),
     Session(&'a str),

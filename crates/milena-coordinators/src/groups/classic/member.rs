@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::requests::{DescribedMember, JoinRequest, JoinedMember, Protocol};
 use crate::groups::log::MemberValue;
 
-/// A deadline that never comes.
+/// A deadline that never expires.
 pub(super) const NEVER: i64 = i64::MAX;
 
 /// A member of a classic group.
@@ -17,19 +17,19 @@ pub(super) struct Member<R> {
     pub(super) rebalance_timeout_ms: i32,
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
-    /// Whether the member has never been answered: it cannot send heartbeats without an id.
+    /// Whether the member has not received a JoinGroup response yet. It cannot send heartbeats without an id.
     pub(super) is_new: bool,
-    /// Whether it waits for the partitions of a member that leaves.
+    /// Whether the member is waiting to take over the partitions of a leaving member.
     pub(super) is_spare: bool,
-    /// The JoinGroup that waits for the next generation. Set through the group, which counts those that wait.
+    /// The pending JoinGroup. Set it through the group, which maintains `awaiting_join`.
     pub(super) join: Option<R>,
-    /// The SyncGroup that waits for the assignment.
+    /// The pending SyncGroup.
     pub(super) sync: Option<R>,
     pub(super) session_deadline_ms: i64,
 }
 
 impl<R> Member<R> {
-    /// A member that joins for the first time.
+    /// Creates a member from its first JoinGroup.
     pub(super) fn new(member_id: String, request: JoinRequest) -> Self {
         let mut member = Self {
             member_id,
@@ -50,7 +50,7 @@ impl<R> Member<R> {
         member
     }
 
-    /// A member of a generation in the log.
+    /// Creates a member from a group record.
     pub(super) fn load(value: MemberValue, protocol: Option<&str>) -> Self {
         let name = protocol.unwrap_or_default().to_owned();
         let mut member = Self {
@@ -72,7 +72,8 @@ impl<R> Member<R> {
         member
     }
 
-    /// JoinGroup 0 has no rebalance timeout, nor have the first records of the log: the session timeout counts.
+    /// Sets the timeouts. JoinGroup v0 and the oldest records have no rebalance timeout, so the session
+    /// timeout is used.
     pub(super) fn set_timeouts(&mut self, session_timeout_ms: i32, rebalance_timeout_ms: i32) {
         self.session_timeout_ms = session_timeout_ms;
         self.rebalance_timeout_ms =
@@ -83,12 +84,13 @@ impl<R> Member<R> {
         self.group_instance_id.is_some()
     }
 
-    /// Whether silence is no sign of death: its request waits for this very coordinator.
+    /// Returns whether the session must not expire, because the member is waiting for a response from this
+    /// coordinator.
     pub(super) fn is_excused(&self) -> bool {
         !self.is_new && (self.join.is_some() || self.sync.is_some())
     }
 
-    /// What the member says about itself under a protocol; nothing if it does not offer it.
+    /// Returns the member's metadata for `protocol`, or empty bytes if it does not support the protocol.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         self.protocols
             .iter()

@@ -1,4 +1,4 @@
-//! The members of a group: adding, removing, counting, choosing.
+//! Group membership and protocol selection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -9,7 +9,7 @@ use crate::groups::effects::Response;
 use crate::groups::{Config, Error};
 
 impl<R> Group<R> {
-    /// Whether a request that names this member comes from one of the group.
+    /// Checks that the member id and instance id identify a current member.
     pub(super) fn validate_member(
         &self,
         member_id: &str,
@@ -25,8 +25,8 @@ impl<R> Group<R> {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(Error::UnknownMemberId) }
     }
 
-    /// Whether `group.max.size` leaves room. During a rebalance those count that wait, so that the last to
-    /// come back to a group that has become too large are the ones sent away.
+    /// Returns whether `group.max.size` admits the member. During a rebalance only members that have rejoined
+    /// count, so an oversized group rejects the last members to rejoin.
     pub(super) fn has_room_for(&self, member_id: &str, config: &Config) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -40,7 +40,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Whether a member with these protocols can share work with all others.
+    /// Returns whether the protocol type matches and every member supports at least one of `protocols`.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -53,8 +53,8 @@ impl<R> Group<R> {
         self.offers.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// The protocol that most members prefer among those that all offer; among equals, the one that the leader
-    /// prefers.
+    /// Selects the protocol that most members prefer among those that all support. The leader's preference
+    /// breaks ties.
     pub(super) fn select_protocol(&self) -> Option<String> {
         let mut votes = HashMap::<&str, usize>::new();
         for member in self.members.values() {
@@ -65,12 +65,12 @@ impl<R> Group<R> {
         }
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader))?;
         let votes_for = |protocol: &&Protocol| votes.get(protocol.name.as_str()).copied().unwrap_or(0);
-        // max_by_key takes the last of equals: the leader's list is read backwards.
+        // `max_by_key` returns the last maximum, so iterate the leader's list in reverse.
         let winner = leader.protocols.iter().rev().max_by_key(votes_for)?;
         (votes_for(&winner) > 0).then(|| winner.name.clone())
     }
 
-    /// What consumers subscribe to; nothing where that cannot be known.
+    /// Returns the subscribed topics, or `None` if they cannot be determined.
     pub(super) fn find_subscribed_topics(&self) -> Option<BTreeSet<String>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -86,8 +86,8 @@ impl<R> Group<R> {
         Some(topics)
     }
 
-    /// Whether deleting an offset of this topic would take it from a consumer. Where the subscriptions cannot
-    /// be read, every topic counts.
+    /// Returns whether a consumer subscribes to `topic`, which protects its offsets from deletion. If the
+    /// subscriptions cannot be parsed, every topic counts as subscribed.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -112,7 +112,7 @@ impl<R> Group<R> {
         self.members.insert(member.member_id.clone(), Box::new(member));
     }
 
-    /// Nobody is left. What has had members in it once would keep memory for them.
+    /// Frees the capacity that the collections retain after the last member has left.
     pub(super) fn forget_past_members(&mut self) {
         (self.members, self.static_members, self.offers) = (BTreeMap::new(), HashMap::new(), HashMap::new());
         self.pending_sync = BTreeSet::new();
@@ -121,7 +121,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Takes a member out. Whatever it waits for is answered: with `error`.
+    /// Removes a member and fails its pending requests with `error`.
     pub(super) fn remove(&mut self, member_id: &str, error: Error, cx: &mut Context<'_, R>) {
         self.pending_members.remove(member_id);
         self.pending_sync.remove(member_id);
@@ -137,7 +137,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Replaces what a member offers.
+    /// Replaces a member's supported protocols and returns the previous list.
     pub(super) fn set_protocols(&mut self, member_id: &str, protocols: Vec<Protocol>) -> Vec<Protocol> {
         let Some(member) = self.members.get_mut(member_id) else { return Vec::new() };
         discount_offers(&mut self.offers, &member.protocols);
@@ -145,7 +145,7 @@ impl<R> Group<R> {
         std::mem::replace(&mut member.protocols, protocols)
     }
 
-    /// A member's JoinGroup waits. One that waited before, from a connection given up, is sent away.
+    /// Parks a member's JoinGroup. Fails an earlier pending request, which came from an abandoned connection.
     pub(super) fn await_join(&mut self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         let Some(member) = self.members.get_mut(member_id) else {
             let response = JoinResponse::failed(Error::UnknownMemberId, member_id.to_owned());
@@ -160,7 +160,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Answers a member's JoinGroup, if one waits.
+    /// Completes a member's pending JoinGroup, if any.
     pub(super) fn answer_join(&mut self, member_id: &str, response: JoinResponse, cx: &mut Context<'_, R>) {
         let waiting = self.members.get_mut(member_id).and_then(|member| member.join.take());
         if let Some(token) = waiting {
@@ -169,7 +169,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Answers a member's SyncGroup, if one waits; says whether one did.
+    /// Completes a member's pending SyncGroup. Returns whether there was one.
     pub(super) fn answer_sync(
         &mut self,
         member_id: &str,
@@ -192,7 +192,7 @@ impl<R> Group<R> {
         self.members.values().map(|member| i64::from(member.rebalance_timeout_ms)).max().unwrap_or(0)
     }
 
-    /// The answer to a member of the current generation; the leader alone is told who the others are.
+    /// Builds the JoinGroup response for the current generation. Only the leader gets the member list.
     pub(super) fn joined_response(&self, member_id: &str, skip_assignment: bool) -> JoinResponse {
         let protocol = self.protocol_name.as_deref();
         let members: Vec<JoinedMember> = if self.is_leader(member_id) {

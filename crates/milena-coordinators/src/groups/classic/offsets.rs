@@ -1,51 +1,52 @@
-//! What a group has to say about its offsets.
+//! The group's rules for validating offset requests and expiring offsets.
 
 use super::{Group, State};
 use crate::groups::Error;
 use crate::groups::offsets::{CommitRequest, ExpiryBase};
 
 impl<R> Group<R> {
-    /// Whether this client may commit offsets now.
+    /// Checks whether the client may commit offsets now.
     ///
     /// # Errors
-    /// It is no member of the current generation, nor is the group empty; or it has to rejoin first.
+    /// The group is not empty and the client is not in the current generation, or it must rejoin first.
     pub(crate) fn validate_commit(&self, request: &CommitRequest, in_transaction: bool) -> Result<(), Error> {
         let generation_id = request.generation_id;
         if self.state == State::Dead {
             return Err(Error::CoordinatorNotAvailable);
         }
         if generation_id < 0 && self.is_empty() {
-            // An administrator, or a consumer that picks its partitions itself.
+            // An admin client, or a consumer with manual partition assignment.
             return Ok(());
         }
         if in_transaction && !request.names_member() {
-            // Older producers do not say for which member they commit: the transaction alone fences them.
+            // Older producers send no member id, so only the transaction fences them.
             return Ok(());
         }
-        // A client that names neither a generation nor itself is no member, and this group has some.
+        // A request without generation and member id fails here, because the group has members.
         self.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
         if generation_id != self.generation_id {
             return Err(Error::IllegalGeneration);
         }
         if self.state == State::CompletingRebalance && !in_transaction {
-            // It has joined, so it knows this generation, but it does not own anything in it yet. What a transaction has read it
-            // had before, and the transaction would fail without it.
+            // The member knows this generation but owns no partitions in it yet. A transactional commit is
+            // allowed, because it covers partitions that the member owned before, and rejecting it would fail
+            // the transaction.
             return Err(Error::RebalanceInProgress);
         }
         Ok(())
     }
 
-    /// A commit is a sign of life, except between generations.
+    /// Treats a commit as a heartbeat, except while the group waits for the leader's assignment.
     pub(crate) fn committed(&mut self, member_id: &str, now_ms: i64) {
         if matches!(self.state, State::Stable | State::PreparingRebalance) {
             self.touch(member_id, now_ms);
         }
     }
 
-    /// Whether offsets of the group may be deleted.
+    /// Checks whether the group's offsets may be deleted.
     ///
     /// # Errors
-    /// The group is gone, or has members that are no consumers, of which nobody knows what they need.
+    /// The group is deleted, or has non-consumer members whose subscriptions are unknown.
     pub(crate) fn validate_delete_offsets(&self) -> Result<(), Error> {
         match self.state {
             State::Dead => Err(Error::GroupIdNotFound),
@@ -55,10 +56,10 @@ impl<R> Group<R> {
         }
     }
 
-    /// Whether the group may be deleted.
+    /// Checks whether the group may be deleted.
     ///
     /// # Errors
-    /// The group has members, or is gone.
+    /// The group has members or is already deleted.
     pub(crate) fn validate_delete(&self) -> Result<(), Error> {
         match self.state {
             State::Dead => Err(Error::GroupIdNotFound),
@@ -67,10 +68,10 @@ impl<R> Group<R> {
         }
     }
 
-    /// From when on the group's offsets age; nothing while they must not.
+    /// Returns the start of the offset retention period, or `None` while offsets must not expire.
     pub(crate) fn expiry_base(&self) -> Option<ExpiryBase> {
         match self.state {
-            // Nobody ever joined: a client that only keeps offsets here.
+            // No member has ever joined, so the group only stores offsets.
             State::Empty if self.protocol_type.is_none() => Some(ExpiryBase::Commit),
             State::Empty => Some(self.state_timestamp_ms.map_or(ExpiryBase::Commit, ExpiryBase::Since)),
             State::Stable if self.uses_consumer_protocol() && self.subscribed_topics.is_some() => {

@@ -1,11 +1,11 @@
-//! From one generation to the next.
+//! Rebalances: the transition from one generation to the next.
 
 use super::requests::{JoinResponse, SyncResponse};
 use super::{Context, Group, State};
 use crate::groups::Error;
 use crate::groups::effects::{Completion, Event};
 
-/// When the join phase ends even if members are missing.
+/// The deadline at which the join phase ends even if members are missing.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JoinTimer {
     pub(super) deadline_ms: i64,
@@ -13,15 +13,16 @@ pub(super) struct JoinTimer {
     initial: Option<InitialDelay>,
 }
 
-/// An empty group waits a moment for more members, and longer while more come (KIP-134).
+/// The initial rebalance delay of an empty group, which is extended while new members keep joining (KIP-134).
 #[derive(Debug, Clone, Copy)]
 struct InitialDelay {
     delay_ms: i64,
-    /// How much longer it may wait in all.
+    /// Total remaining time for extensions, in milliseconds.
     remaining_ms: i64,
 }
 
-/// How soon a join phase that nobody joined is looked at again, should the members' timeouts be next to nothing.
+/// Minimum delay before rechecking a join phase that no member joined, in case the members' timeouts are near
+/// zero.
 const MIN_RETRY_MS: i64 = 1_000;
 
 impl<R> Group<R> {
@@ -75,7 +76,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Nobody gets what was not assigned yet: everyone that waits for it joins again.
+    /// Clears all assignments and fails pending SyncGroup requests, so that the members rejoin.
     pub(super) fn cancel_assignment(&mut self, error: Error, cx: &mut Context<'_, R>) {
         let member_ids: Vec<String> = self.members.keys().cloned().collect();
         for member_id in member_ids {
@@ -108,14 +109,15 @@ impl<R> Group<R> {
         }
     }
 
-    /// Ends the join phase early if nobody is missing. The first rebalance always waits for its timer.
+    /// Ends the join phase early if all members have joined. The initial rebalance always waits for its
+    /// timer.
     pub(super) fn maybe_complete_join(&mut self, cx: &mut Context<'_, R>) {
         if self.state == State::PreparingRebalance && !self.is_initial_rebalance() && self.all_joined() {
             self.complete_join(cx);
         }
     }
 
-    /// Begins the next generation with those that have joined, and with static members, which may be away.
+    /// Starts the next generation with the members that joined and all static members, even absent ones.
     pub(super) fn complete_join(&mut self, cx: &mut Context<'_, R>) {
         if self.state != State::PreparingRebalance {
             return;
@@ -129,17 +131,18 @@ impl<R> Group<R> {
             .collect();
         for member_id in missing {
             self.remove(&member_id, Error::UnknownMemberId, cx);
-            cx.out.events.push(self.removed_event(&member_id, "it did not join the rebalance in time"));
+            cx.out.events.push(self.removed_event(&member_id, "did not rejoin in time"));
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Static members alone, and all away: wait for one of them, or for their sessions to end.
+            // Only absent static members remain. Wait until one rejoins or their sessions expire.
             let delay_ms = self.rebalance_timeout_ms().max(MIN_RETRY_MS);
             return self.set_join_timer(delay_ms, None, cx);
         }
         self.begin_generation(cx);
     }
 
-    /// Only a member that has joined can assign; says whether there is one.
+    /// Makes sure that the leader has joined, because only then can it assign. Returns false if no member has
+    /// joined.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |member_id: &String| self.members.get(member_id).is_some_and(|m| m.join.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {
@@ -152,7 +155,7 @@ impl<R> Group<R> {
     }
 
     fn begin_generation(&mut self, cx: &mut Context<'_, R>) {
-        // After the last generation that 32 bits can count, the count starts again.
+        // The generation wraps to 1 after `i32::MAX`.
         self.generation_id = self.generation_id.checked_add(1).unwrap_or(1);
         self.pending_sync.clear();
         self.protocol_name = self.select_protocol();

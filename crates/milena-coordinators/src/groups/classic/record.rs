@@ -1,4 +1,4 @@
-//! The group in the log.
+//! Conversion between a classic group and its record in the log.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{Context, Group, State};
 use crate::groups::log::{GroupValue, Record};
 
 impl<R> Group<R> {
-    /// The record of the current generation.
+    /// Builds the record of the current generation.
     pub(super) fn record(&mut self, assignment: impl Fn(&Member<R>) -> Bytes) -> Record {
         self.persisted = true;
         let protocol = self.protocol_name.as_deref();
@@ -25,7 +25,7 @@ impl<R> Group<R> {
         Record::Group { group_id: self.group_id.clone(), value: Some(value) }
     }
 
-    /// The group as its latest record tells. One with members is stable.
+    /// Restores a group from its latest record. A group with members starts as `Stable`.
     pub(crate) fn load(group_id: Arc<str>, value: GroupValue) -> Self {
         let mut group = Self::new(group_id, 0);
         group.persisted = true;
@@ -49,12 +49,12 @@ impl<R> Group<R> {
         group
     }
 
-    /// The log has been read: members have a whole session to find this coordinator.
+    /// Finishes loading, and gives every member a full session timeout to find this coordinator.
     pub(crate) fn loaded(&mut self, cx: &mut Context<'_, R>) {
         self.touch_all(cx.now_ms);
         self.seats_loaded(cx);
         if self.members.len() > cx.config.max_size {
-            self.prepare_rebalance("the group is larger than group.max.size", "", cx);
+            self.prepare_rebalance("group is larger than group.max.size", "", cx);
         }
     }
 }

@@ -3,19 +3,19 @@ use uuid::Uuid;
 
 use crate::groups::Error;
 
-/// A way of sharing out the work that a member offers, and what it says about itself under it.
+/// An assignment protocol that a member supports, with the member's metadata for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protocol {
-    /// Such as `range` or `cooperative-sticky`.
+    /// The protocol name, such as `range` or `cooperative-sticky`.
     pub name: String,
-    /// Opaque to the group; for consumers, the subscription.
+    /// Metadata that is opaque to the coordinator. For consumers it is the subscription.
     pub metadata: Bytes,
 }
 
 /// JoinGroup, versions 0 to 9.
 #[derive(Debug, Clone)]
 pub struct JoinRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
     /// Empty for a member that has no id yet.
     pub member_id: String,
@@ -23,17 +23,17 @@ pub struct JoinRequest {
     pub group_instance_id: Option<String>,
     /// The client id in the request's header.
     pub client_id: String,
-    /// The client's address, as it is shown to people.
+    /// The client's address, for display.
     pub client_host: String,
-    /// In milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// In milliseconds; negative in version 0, which has none: the session timeout is taken.
+    /// The rebalance timeout, in milliseconds. Negative in version 0, which uses the session timeout instead.
     pub rebalance_timeout_ms: i32,
     /// `consumer`, `connect` or another.
     pub protocol_type: String,
-    /// In order of preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// Whether a member without an id is sent back to join with one: version 4 and above (KIP-394).
+    /// Whether a new member must rejoin with an issued id: version 4 and above (KIP-394).
     pub requires_known_member_id: bool,
     /// Whether the client understands `skip_assignment`: version 9 and above (KIP-814).
     pub supports_skip_assignment: bool,
@@ -41,10 +41,10 @@ pub struct JoinRequest {
     pub member_id_suffix: Uuid,
 }
 
-/// The answer to JoinGroup.
+/// The JoinGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinResponse {
-    /// Why the member has not joined; nothing if it has.
+    /// The error, or `None` on success.
     pub error: Option<Error>,
     /// The generation, -1 with an error.
     pub generation_id: i32,
@@ -54,11 +54,11 @@ pub struct JoinResponse {
     pub protocol_name: Option<String>,
     /// The leader's member id.
     pub leader: String,
-    /// Whether the leader keeps the assignment as it is (KIP-814).
+    /// Whether the leader must keep the current assignment (KIP-814).
     pub skip_assignment: bool,
     /// The member's id.
     pub member_id: String,
-    /// All members, for the leader alone.
+    /// All members. Empty unless the recipient is the leader.
     pub members: Vec<JoinedMember>,
 }
 
@@ -77,21 +77,21 @@ impl JoinResponse {
     }
 }
 
-/// A member as its leader sees it.
+/// A member as listed in the leader's JoinGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
     /// The member's id.
     pub member_id: String,
     /// The instance id of a static member.
     pub group_instance_id: Option<String>,
-    /// What it said about itself under the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
 /// SyncGroup, versions 0 to 5.
 #[derive(Debug, Clone)]
 pub struct SyncRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
     /// The generation that the member has joined.
     pub generation_id: i32,
@@ -99,24 +99,24 @@ pub struct SyncRequest {
     pub member_id: String,
     /// The instance id of a static member.
     pub group_instance_id: Option<String>,
-    /// What the member takes the protocol type to be, from version 5 on.
+    /// The protocol type that the member expects (version 5 and above).
     pub protocol_type: Option<String>,
-    /// What the member takes the protocol to be, from version 5 on.
+    /// The protocol name that the member expects (version 5 and above).
     pub protocol_name: Option<String>,
-    /// Member ids and what each is assigned, from the leader alone.
+    /// The assignment of each member id. Only the leader sends it.
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// The answer to SyncGroup.
+/// The SyncGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncResponse {
-    /// Why there is no assignment; nothing if there is one.
+    /// The error, or `None` on success.
     pub error: Option<Error>,
     /// The group's protocol type.
     pub protocol_type: Option<String>,
     /// The protocol that all members share.
     pub protocol_name: Option<String>,
-    /// What the leader assigned to this member.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
@@ -129,7 +129,7 @@ impl SyncResponse {
 /// Heartbeat, versions 0 to 4.
 #[derive(Debug, Clone)]
 pub struct HeartbeatRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
     /// The member's generation.
     pub generation_id: i32,
@@ -139,32 +139,32 @@ pub struct HeartbeatRequest {
     pub group_instance_id: Option<String>,
 }
 
-/// A member named in LeaveGroup: by its id, or by its instance id alone.
+/// A member in a LeaveGroup request, identified by member id or instance id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeavingMember {
-    /// Empty if the member is named by its instance id alone.
+    /// The member id. Empty if only the instance id is given.
     pub member_id: String,
     /// The instance id of a static member.
     pub group_instance_id: Option<String>,
 }
 
-/// Whether a member named in LeaveGroup has left.
+/// The LeaveGroup result for one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeftMember {
-    /// As it was named in the request.
+    /// The member as given in the request.
     pub member: LeavingMember,
-    /// Why it has not left; nothing if it has.
+    /// The error, or `None` on success.
     pub error: Option<Error>,
 }
 
 /// A classic group as DescribeGroups shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// The state, by Kafka's name.
+    /// Kafka's name for the state.
     pub state: &'static str,
-    /// Empty for a group that nobody has joined.
+    /// The protocol type. Empty if no member has ever joined.
     pub protocol_type: String,
-    /// The protocol of a stable group, else empty.
+    /// The selected protocol. Empty unless the group is stable.
     pub protocol: String,
     /// The members.
     pub members: Vec<DescribedMember>,
@@ -181,8 +181,8 @@ pub struct DescribedMember {
     pub client_id: String,
     /// The client's address.
     pub client_host: String,
-    /// What it said about itself; empty unless the group is stable.
+    /// The member's protocol metadata. Empty unless the group is stable.
     pub metadata: Bytes,
-    /// What it is assigned.
+    /// The member's assignment.
     pub assignment: Bytes,
 }

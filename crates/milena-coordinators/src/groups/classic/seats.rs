@@ -1,11 +1,12 @@
-//! Rolling restarts without a rebalance, in groups with `milena.restart.grace.ms`.
+//! Rolling restarts without a rebalance, for groups with `milena.restart.grace.ms`.
 //!
-//! A consumer that leaves a stable group leaves a *vacancy*: its assignment, which nobody has meanwhile. One that comes joins the
-//! generation that there is. It takes a vacancy of the same topics, or is a *spare* without partitions until there is one. Where
-//! either waits for longer than the grace, the group rebalances as ever, and every rebalance ends all such waiting.
+//! A consumer that leaves a stable group leaves a *vacancy*: its assignment stays reserved and unconsumed. A
+//! new consumer joins the current generation. It takes a vacancy with the same topics, or waits without
+//! partitions as a *spare* until one appears. If a vacancy or spare outlasts the grace period, the group
+//! rebalances as usual. Every rebalance discards all vacancies and spares.
 //!
-//! A vacancy is taken by a JoinGroup alone, which is answered once the log has it: no coordinator gives one away twice, nor takes a
-//! member to have what it was never told of.
+//! Only a JoinGroup takes a vacancy, and its response waits until that is committed. So no coordinator hands
+//! out a vacancy twice, or assumes that a member has an assignment that it never received.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -21,23 +22,26 @@ use crate::groups::log::MemberValue;
 
 /// `ConsumerProtocolAssignment` of version 0 without topics and user data.
 const NO_PARTITIONS: &[u8] = b"\0\0\0\0\0\0\xff\xff\xff\xff";
-/// The same with user data by which a record tells a spare from a member that the leader had nothing for.
+/// The same assignment with marker user data. In a record it distinguishes a spare from a member with an
+/// empty assignment.
 const SPARE_IN_LOG: &[u8] = b"\0\0\0\0\0\0\0\0\0\x05spare";
-/// The session timeout of a vacancy in a record. A coordinator that knows of no vacancies gives such a member up at once.
+/// The sentinel session timeout of a vacancy in a record. A coordinator without vacancy support expires it
+/// immediately.
 const VACANT_IN_LOG: i32 = -1;
-/// How often the coordinator looks for new partitions in the place of a leader that has left.
+/// Interval between checks for new partitions, which the coordinator performs on behalf of a leader that has
+/// left.
 const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 
-/// What waits in the current generation.
+/// The vacancies and spares of the current generation.
 #[derive(Debug, Default)]
 pub(super) struct Seats {
-    /// The oldest first.
+    /// The vacancies, oldest first.
     vacancies: Vec<Vacancy>,
-    /// One deadline for each spare, in order. Whichever of them gets a vacancy, the earliest goes.
+    /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
     spares_until_ms: VecDeque<i64>,
-    /// When partitions are looked for next.
+    /// Time of the next check for new partitions.
     check_at_ms: Option<i64>,
-    /// The topics, by their version, that were looked through last.
+    /// The topic metadata version at the last check.
     checked_topics: Option<u64>,
     /// Whether the member that computed the assignment has left, so that no member watches for new partitions. The group's record
     /// stores this as a null leader, because it stays true after the grace is removed and after the coordinator moves.
@@ -46,14 +50,14 @@ pub(super) struct Seats {
 
 #[derive(Debug)]
 struct Vacancy {
-    /// The member that has gone, as the log has it.
+    /// The departed member, as stored in the log.
     member: MemberValue,
     topics: Option<BTreeSet<String>>,
     until_ms: i64,
 }
 
 impl Seats {
-    /// When [`Group::look_after_seats`] is next of use.
+    /// Returns when [`Group::tick_reservations`] must run next.
     pub(super) fn deadline_ms(&self) -> i64 {
         self.waiting_until_ms().min(self.check_at_ms.unwrap_or(NEVER))
     }
@@ -63,12 +67,12 @@ impl Seats {
         vacancies.chain(self.spares_until_ms.front().copied()).min().unwrap_or(NEVER)
     }
 
-    /// The vacancies as members of a record.
+    /// Returns the vacancies as member entries for the group record.
     pub(super) fn records(&self) -> impl Iterator<Item = MemberValue> {
         self.vacancies.iter().map(|vacancy| vacancy.member.clone())
     }
 
-    /// Keeps a member of a record if it is a vacancy, and gives any other back.
+    /// Stores a loaded member if it is a vacancy, and returns it otherwise.
     pub(super) fn load(&mut self, member: MemberValue) -> Option<MemberValue> {
         if member.session_timeout_ms != VACANT_IN_LOG {
             return Some(member);
@@ -80,7 +84,7 @@ impl Seats {
 }
 
 impl<R> Member<R> {
-    /// Its assignment as a record has it.
+    /// Returns the assignment to store in the group record.
     pub(super) fn logged_assignment(&self) -> Bytes {
         if self.is_spare { Bytes::from_static(SPARE_IN_LOG) } else { self.assignment.clone() }
     }
@@ -91,13 +95,13 @@ impl<R> Member<R> {
 }
 
 impl<R> Group<R> {
-    /// Takes a member out without a rebalance, if the group waits for successors; says whether it did. The member has not been heard
-    /// of for `silent_ms`.
+    /// Removes a member without a rebalance if the grace period applies, and returns whether it did.
+    /// `silent_ms` is the time since the member's last request.
     pub(super) fn vacate(&mut self, member_id: &str, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
         if self.members.len() == 1 || !self.keeps_seats(cx) {
             return false;
         }
-        // One that has only been given its id has nothing to leave.
+        // A pending member has no assignment to reserve.
         let Some(member) = self.members.get(member_id) else {
             return self.pending_members.remove(member_id).is_some();
         };
@@ -106,7 +110,7 @@ impl<R> Group<R> {
         } else {
             let topics = self.topics_of(member);
             let left_ms = cx.config.restart_grace_ms(&self.group_id).saturating_sub(silent_ms);
-            // A spare learns of it by its next heartbeat.
+            // A spare finds the vacancy with its next heartbeat, so wait at least that long.
             let spares = self.members.values().filter(|one| one.is_spare && self.topics_of(one) == topics);
             let wait_ms = spares.map(|spare| i64::from(spare.session_timeout_ms)).fold(left_ms, i64::max);
             if wait_ms <= 0 {
@@ -124,7 +128,8 @@ impl<R> Group<R> {
         true
     }
 
-    /// Whether a new member can do without a rebalance: it wants what a vacancy has, or what a member has that may be about to leave.
+    /// Returns whether a new member can join without a rebalance. Its subscription must match a vacancy, or a
+    /// current member that it may be about to replace.
     pub(super) fn has_seat_for(&self, request: &JoinRequest, cx: &Context<'_, R>) -> bool {
         if !self.keeps_seats(cx) {
             return false;
@@ -134,13 +139,13 @@ impl<R> Group<R> {
             return false;
         }
         let seated = self.members.values().filter(|member| !member.is_spare);
-        // No roll brings more new members at a time than there are old ones.
+        // A rolling restart never adds more members at once than the group already has.
         let is_roll = self.seats.spares_until_ms.len() < seated.clone().count();
         let is_like_a_member = || seated.into_iter().any(|member| self.topics_of(member) == topics);
         self.seats.vacancies.iter().any(|vacancy| vacancy.topics == topics) || (is_roll && is_like_a_member())
     }
 
-    /// Adds a member to the generation that there is.
+    /// Adds a member to the current generation as a spare, and gives it a vacancy if one matches.
     pub(super) fn seat(
         &mut self,
         member_id: &str,
@@ -158,14 +163,14 @@ impl<R> Group<R> {
         self.offer_vacancy(member_id, token, cx);
     }
 
-    /// Whether this is a spare that joins again for the same topics.
+    /// Returns whether the request is from a spare that rejoins with the same topics.
     pub(super) fn is_spare_again(&self, request: &JoinRequest) -> bool {
         let spare = self.members.get(&request.member_id).filter(|member| member.is_spare);
         spare.is_some_and(|spare| self.topics_of(spare) == self.topics_in(request))
     }
 
-    /// Whether a static member comes back for other topics. Kafka leaves that to the next rebalance, of which a group with a grace may
-    /// have none.
+    /// Returns whether a static member rejoins with different topics. Kafka defers that change to the next
+    /// rebalance, but a group with a grace period may never have one.
     pub(super) fn wants_other_topics(
         &self,
         member_id: &str,
@@ -179,12 +184,12 @@ impl<R> Group<R> {
                 .is_some_and(|member| self.topics_of(member) != self.topics_in(request))
     }
 
-    /// Whether this is a spare that would get a vacancy if it joined again.
+    /// Returns whether the member is a spare that would get a vacancy by rejoining.
     pub(super) fn is_called(&self, member_id: &str) -> bool {
         self.vacancy_for(member_id).is_some()
     }
 
-    /// Answers the JoinGroup of a spare, which takes a vacancy if there is one.
+    /// Responds to a spare's JoinGroup, after giving it a vacancy if one matches.
     pub(super) fn offer_vacancy(&mut self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         if let Some(place) = self.vacancy_for(member_id)
             && let Some(member) = self.members.get_mut(member_id)
@@ -207,7 +212,8 @@ impl<R> Group<R> {
         self.answer_as_follower(member_id, token, cx);
     }
 
-    /// Answers a JoinGroup once the log has what the member will hear by SyncGroup. Nobody is to assign anything.
+    /// Responds to a JoinGroup once the member's assignment is committed. The response never asks the member
+    /// to assign.
     pub(super) fn answer_as_follower(&self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         let mut response = JoinResponse { members: Vec::new(), ..self.joined_response(member_id, false) };
         if self.is_leader(member_id) {
@@ -216,13 +222,13 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, Response::Join(response));
     }
 
-    /// A rebalance begins: its leader shares everything out among all.
+    /// Discards all vacancies and spares, because a rebalance reassigns everything.
     pub(super) fn forget_seats(&mut self) {
         self.seats = Seats::default();
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
-    /// The log has been read: vacancies and spares have a whole grace to find each other.
+    /// Gives vacancies and spares a full grace period after the log is loaded.
     pub(super) fn seats_loaded(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
@@ -237,10 +243,10 @@ impl<R> Group<R> {
         self.arm(self.seats.deadline_ms());
     }
 
-    /// Rebalances where somebody has waited for long enough, or partitions have come that nobody has.
+    /// Rebalances if a grace period has expired or new partitions are unassigned.
     pub(super) fn look_after_seats(&mut self, cx: &mut Context<'_, R>) {
         if self.seats.waiting_until_ms() <= cx.now_ms {
-            return self.prepare_rebalance("milena.restart.grace.ms is over", "", cx);
+            return self.prepare_rebalance("milena.restart.grace.ms expired", "", cx);
         }
         if self.seats.check_at_ms.is_none_or(|at_ms| at_ms > cx.now_ms) {
             return;
@@ -249,11 +255,12 @@ impl<R> Group<R> {
         let version = cx.topics.map(|known| known.version);
         let is_news = std::mem::replace(&mut self.seats.checked_topics, version) != version;
         if is_news && self.is_all_assigned(cx) == Some(false) {
-            self.prepare_rebalance("there are partitions that no member has", "", cx);
+            self.prepare_rebalance("unassigned partitions found", "", cx);
         }
     }
 
-    /// Only the member that has assigned watches for new partitions, and that one may be gone.
+    /// Schedules a check for new partitions. Only the member that computed the assignment watches for them,
+    /// and it may have left.
     fn check_partitions_soon(&mut self, now_ms: i64) {
         self.seats.check_at_ms = Some(now_ms.saturating_add(PARTITIONS_CHECK_INTERVAL_MS));
     }
@@ -264,16 +271,16 @@ impl<R> Group<R> {
         cx.out.write(self.group_id.clone(), vec![record], Completion::None);
     }
 
-    /// Whether members may change places. Between the two rounds of a cooperative rebalance they may not: the second one is asked for by
-    /// those that have given partitions up.
+    /// Returns whether members may be replaced without a rebalance. They may not between the two rounds of a
+    /// cooperative rebalance, because the members that revoked partitions must trigger the second round.
     fn keeps_seats(&self, cx: &Context<'_, R>) -> bool {
         self.state == State::Stable
             && cx.config.restart_grace_ms(&self.group_id) > 0
             && self.is_all_assigned(cx) == Some(true)
     }
 
-    /// Whether every partition that members want is in an assignment. Nothing where assignments say more than that, as those of Kafka
-    /// Streams do: they may be good for one process alone.
+    /// Returns whether every subscribed partition is assigned. Returns `None` if assignments carry other
+    /// data, as in Kafka Streams, because such an assignment may be valid for only one process.
     fn is_all_assigned(&self, cx: &Context<'_, R>) -> Option<bool> {
         let (topics, wanted) = (&*cx.topics?.topics, self.subscribed_topics.as_ref()?);
         let is_sticky = STICKY_ASSIGNORS.contains(&self.protocol_name.as_deref()?);
@@ -292,7 +299,8 @@ impl<R> Group<R> {
         Some(wanted.all(|topic| (0..topic.partitions).all(|index| assigned.contains(&(topic.id, index)))))
     }
 
-    /// The place of the vacancy that a spare would take: its own if it is a static member, else the oldest.
+    /// Returns the index of the vacancy that a spare would take: its own if it is a static member, otherwise
+    /// the oldest.
     fn vacancy_for(&self, member_id: &str) -> Option<usize> {
         let spare = self.members.get(member_id).filter(|member| member.is_spare)?;
         let topics = self.topics_of(spare);
@@ -306,7 +314,8 @@ impl<R> Group<R> {
         subscription::topics(&member.metadata(self.protocol_name.as_deref()))
     }
 
-    /// What a JoinGroup subscribes to; nothing if it prefers another assignor than the group's, which takes a rebalance.
+    /// Returns the topics of a JoinGroup, or `None` if it prefers a different assignor, which requires a
+    /// rebalance.
     fn topics_in(&self, request: &JoinRequest) -> Option<BTreeSet<String>> {
         let offer =
             request.protocols.first().filter(|offer| Some(&offer.name) == self.protocol_name.as_ref())?;

@@ -1,4 +1,4 @@
-//! A static member that comes back under a new member id (KIP-345).
+//! Static members that rejoin with a new member id (KIP-345).
 
 use super::member::Member;
 use super::requests::{JoinRequest, JoinResponse, SyncResponse};
@@ -12,7 +12,8 @@ pub(crate) struct StaticMemberWrite {
     generation_id: i32,
     new_member_id: String,
     supports_skip_assignment: bool,
-    /// Before KIP-814 a leader that came back was told its former id, lest it assigns anew.
+    /// The previous leader id. Without KIP-814, a rejoining leader gets its old id as the leader id so that
+    /// it does not reassign.
     old_leader: Option<String>,
 }
 
@@ -38,25 +39,25 @@ impl<R> Group<R> {
         self.touch(&new_member_id, cx.now_ms);
         match self.state {
             State::Stable if wants_other_topics => {
-                self.prepare_rebalance("a static member subscribes to other topics", &new_member_id, cx);
+                self.prepare_rebalance("static member changed its subscription", &new_member_id, cx);
             }
-            // The assignment stays good, so the member takes it over; the log learns its new id first.
+            // The member inherits the assignment, which is still valid. Its new id is committed first.
             State::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.record(Member::logged_assignment);
                 cx.out.write(self.group_id.clone(), vec![record], Completion::StaticMember(write));
             }
             State::Stable => {
-                self.prepare_rebalance("a static member changes the protocol", &new_member_id, cx);
+                self.prepare_rebalance("static member changed the protocol", &new_member_id, cx);
             }
-            // The leader may be assigning to the old id at this moment.
+            // The leader may be computing an assignment for the old id.
             State::CompletingRebalance => {
-                self.prepare_rebalance("a static member comes back", &new_member_id, cx);
+                self.prepare_rebalance("static member rejoined", &new_member_id, cx);
             }
             State::Empty | State::PreparingRebalance | State::Dead => self.maybe_complete_join(cx),
         }
     }
 
-    /// Moves a static member to a new id. What waits under the old id is fenced.
+    /// Moves a static member to a new id and fences pending requests of the old id.
     fn rename_static_member(&mut self, old_member_id: &str, new_member_id: &str, cx: &mut Context<'_, R>) {
         let fenced = JoinResponse::failed(Error::FencedInstanceId, old_member_id.to_owned());
         self.answer_join(old_member_id, fenced, cx);
@@ -70,13 +71,13 @@ impl<R> Group<R> {
         if let Some(instance_id) = &member.group_instance_id {
             self.static_members.insert(instance_id.clone(), new_member_id.to_owned());
         }
-        // Its session counts from now on, whatever was left of it.
+        // The normal session timeout applies from now on.
         member.is_new = false;
         self.members.insert(new_member_id.to_owned(), member);
     }
 
-    /// The new id is in the log: answers the member, unless a rebalance has overtaken it, which
-    /// will answer it itself.
+    /// Responds to the member once its new id is committed. If a rebalance has started meanwhile, the
+    /// rebalance responds.
     pub(crate) fn static_member_written(&mut self, write: StaticMemberWrite, cx: &mut Context<'_, R>) {
         let waits = self.members.get(&write.new_member_id).is_some_and(|member| member.join.is_some());
         if self.state != State::Stable || self.generation_id != write.generation_id || !waits {

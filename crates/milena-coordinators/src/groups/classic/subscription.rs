@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
-/// The topics that a consumer's metadata names: a 16-bit version, then a list of topic names, with which every
-/// version of `ConsumerProtocolSubscription` begins. Nothing if the metadata is something else.
+/// Parses the topics from a consumer's metadata. Every version of `ConsumerProtocolSubscription` starts with
+/// a 16-bit version and a list of topic names. Returns `None` for any other format.
 pub(super) fn topics(metadata: &[u8]) -> Option<BTreeSet<String>> {
     let (_version, rest) = metadata.split_first_chunk::<2>()?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;

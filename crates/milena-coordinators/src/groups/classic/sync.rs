@@ -1,4 +1,4 @@
-//! SyncGroup: the leader's assignment goes to the log, then to everyone.
+//! SyncGroup: commits the leader's assignment, then distributes it.
 
 use std::collections::HashMap;
 
@@ -17,10 +17,10 @@ pub(crate) struct AssignmentWrite {
 }
 
 impl<R> Group<R> {
-    /// Takes a SyncGroup. The answer comes at once, or when the leader's assignment is committed.
+    /// Handles SyncGroup. Responds immediately or when the leader's assignment is committed.
     pub(crate) fn sync(&mut self, request: SyncRequest, token: R, cx: &mut Context<'_, R>) {
         if let Err(error) = self.validate_sync(&request) {
-            // It is a member and alive, though it comes too late.
+            // The request is late, but it shows that the member is alive.
             if error == Error::RebalanceInProgress {
                 self.touch(&request.member_id, cx.now_ms);
             }
@@ -67,7 +67,7 @@ impl<R> Group<R> {
         if let Some(member) = self.members.get_mut(&request.member_id)
             && let Some(old) = member.sync.replace(token)
         {
-            // From a connection given up.
+            // The earlier request came from an abandoned connection.
             let response = SyncResponse::failed(Error::RebalanceInProgress);
             cx.out.reply(old, Response::Sync(response));
         }
@@ -80,7 +80,7 @@ impl<R> Group<R> {
         cx.out.write(self.group_id.clone(), vec![record], Completion::Assignment(write));
     }
 
-    /// The assignment is in the log. A rebalance that began meanwhile makes it void.
+    /// Distributes the committed assignment, unless another rebalance has started meanwhile.
     pub(crate) fn assignment_written(&mut self, mut write: AssignmentWrite, cx: &mut Context<'_, R>) {
         if self.state != State::CompletingRebalance || self.generation_id != write.generation_id {
             return;
@@ -111,7 +111,7 @@ impl<R> Group<R> {
     }
 }
 
-/// Old clients do not say what they take the protocol to be.
+/// Returns whether both values are present and differ. Old clients do not send the protocol.
 fn differs(claimed: Option<&String>, actual: Option<&String>) -> bool {
     matches!((claimed, actual), (Some(claimed), Some(actual)) if claimed != actual)
 }

@@ -1,4 +1,4 @@
-//! Which member is to have which partitions.
+//! The server-side partition assignors.
 
 mod board;
 mod mixed;
@@ -10,20 +10,21 @@ use std::sync::Arc;
 use super::Topic;
 use crate::groups::log::Partitions;
 
-/// A way of sharing partitions out.
+/// A partition assignment strategy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// All members get as many, and keep what they have as far as that allows.
+    /// Balances the partition count across members and moves as few partitions as possible.
     Uniform,
-    /// Of each topic, members get neighbouring partitions: those with the same numbers of several topics go together.
+    /// Gives each member a contiguous range of each topic, so that equal partition numbers of several topics
+    /// stay together.
     Range,
 }
 
 impl Assignor {
-    /// All of them, the default first.
+    /// All assignors, with the default first.
     pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
-    /// Kafka's name.
+    /// Returns Kafka's name for the assignor.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -32,13 +33,13 @@ impl Assignor {
         }
     }
 
-    /// The assignor of that name.
+    /// Returns the assignor with the given name.
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// What each member is to have, in the order of `group.members`.
+    /// Computes the target assignments, in the order of `group.members`.
     #[must_use]
     pub fn assign(self, group: &AssignorGroup) -> Vec<Partitions> {
         match (self, group.subscriptions.as_slice()) {
@@ -49,25 +50,25 @@ impl Assignor {
     }
 }
 
-/// A group as an assignor sees it.
+/// The assignor's view of a group.
 #[derive(Debug, Clone, Default)]
 pub struct AssignorGroup {
-    /// The members, by id.
+    /// The members, sorted by id.
     pub members: Vec<AssignorMember>,
-    /// What members are subscribed to, each once, by topic id.
+    /// The distinct subscriptions, each sorted by topic id.
     pub subscriptions: Vec<Vec<Topic>>,
 }
 
-/// A member as an assignor sees it.
+/// The assignor's view of a member.
 #[derive(Debug, Clone)]
 pub struct AssignorMember {
     /// The member's id.
     pub id: Arc<str>,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// The place of its subscription in the group's.
+    /// The index into [`AssignorGroup::subscriptions`].
     pub subscription: usize,
-    /// What it was to have so far.
+    /// The previous target assignment.
     pub target: Arc<Partitions>,
 }
 

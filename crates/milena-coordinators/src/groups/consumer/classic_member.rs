@@ -1,5 +1,7 @@
-//! Members of the classic protocol in a group of the consumer protocol. Each is told by its heartbeats to join again when
-//! there is something to give up or to get; it joins and hears its part by SyncGroup, without waiting for others.
+//! Classic-protocol members of a consumer-protocol group.
+//!
+//! A heartbeat response tells such a member to rejoin when it must revoke or can receive partitions. It then
+//! joins and gets its assignment through SyncGroup, without waiting for other members.
 
 use std::sync::Arc;
 
@@ -20,7 +22,7 @@ use crate::groups::log::{ClassicMember, MemberMetadata, MemberState, Subscriptio
 use crate::groups::{Config, Error, Migration};
 
 impl<R> Group<R> {
-    /// Takes a JoinGroup.
+    /// Handles JoinGroup.
     pub(crate) fn join(&mut self, request: JoinRequest, token: R, cx: &mut Context<'_, R>) {
         let prefix = request.group_instance_id.as_ref().unwrap_or(&request.client_id);
         let id: Arc<str> = match request.member_id.as_str() {
@@ -70,7 +72,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Whether all members of the classic protocol offer an assignor; they may have to agree on one again.
+    /// Returns whether all classic members support `protocol`. After a downgrade they must agree on one.
     fn is_offered_by_all(&self, protocol: &str) -> bool {
         let mut classic = self.state.members.values().filter_map(|member| member.metadata.classic.as_ref());
         classic.all(|member| member.protocols.iter().any(|offer| offer.name == protocol))
@@ -112,7 +114,7 @@ impl<R> Group<R> {
         self.answer_with_targets(waiting, records, cx);
     }
 
-    /// The answer to a member that has joined. It has the time of a rebalance to ask for its assignment.
+    /// Builds the JoinGroup response. The member must send SyncGroup within its rebalance timeout.
     pub(super) fn joined(&mut self, id: &Arc<str>, cx: &Context<'_, R>) -> JoinResponse {
         let Some(member) = self.state.members.get(id) else {
             return JoinResponse::failed(Error::UnknownMemberId, id.to_string());
@@ -123,7 +125,7 @@ impl<R> Group<R> {
             generation_id: member.current.epoch,
             protocol_type: Some(CONSUMER.to_owned()),
             protocol_name: member.protocol().map(|protocol| protocol.name.clone()),
-            // No member leads: the assignors are here.
+            // There is no leader, because the coordinator assigns.
             leader: String::new(),
             skip_assignment: false,
             member_id: id.to_string(),
@@ -133,7 +135,7 @@ impl<R> Group<R> {
         response
     }
 
-    /// Takes a SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) fn sync(&mut self, request: &SyncRequest, token: R, cx: &mut Context<'_, R>) {
         let id: Arc<str> = request.member_id.as_str().into();
         let assignment = self.assignment_for(request, cx);
@@ -168,7 +170,7 @@ impl<R> Group<R> {
         {
             return Err(Error::InconsistentGroupProtocol);
         }
-        // One that has to give something up has joined already, and hears now what it keeps.
+        // A member that must revoke partitions has already rejoined, and now learns which ones it keeps.
         let has_joined = member.current.state == MemberState::UnrevokedPartitions;
         if self.is_behind(member, cx) && !has_joined {
             return Err(Error::RebalanceInProgress);
@@ -177,10 +179,10 @@ impl<R> Group<R> {
         member.assignment(&*known.topics).ok_or(Error::UnknownServerError)
     }
 
-    /// Takes a Heartbeat.
+    /// Handles Heartbeat.
     ///
     /// # Errors
-    /// The member is not of this group or epoch, or has to join again.
+    /// The member is not in this group or epoch, or must rejoin.
     pub(crate) fn classic_heartbeat(
         &mut self,
         request: &HeartbeatRequest,
@@ -201,8 +203,9 @@ impl<R> Group<R> {
         Ok(())
     }
 
-    /// Whether there is something new for a member, or will be as soon as somebody joins. While partitions may not be shared out
-    /// again yet, it would only be sent back and forth.
+    /// Returns whether the member has a newer target, or will have one as soon as any member joins. An epoch
+    /// that still waits for the assignment interval does not count, because the member would rejoin in a
+    /// loop.
     fn is_behind(&self, member: &Member, cx: &Context<'_, R>) -> bool {
         let may_share_out = self.assigning.is_none() && self.share_out_due_ms(cx) <= cx.now_ms;
         let epoch = if may_share_out { self.state.epoch() } else { self.state.target_epoch() };
@@ -241,7 +244,7 @@ impl<R> Group<R> {
         if member.current.epoch == generation { Ok(member) } else { Err(Error::IllegalGeneration) }
     }
 
-    /// Takes a LeaveGroup: each member named goes, or is told why not.
+    /// Handles LeaveGroup and returns a result for each member.
     ///
     /// # Errors
     /// The group is being deleted.
@@ -256,7 +259,7 @@ impl<R> Group<R> {
         let found: Vec<Result<Arc<str>, Error>> =
             members.iter().map(|member| self.leaving_member_id(member)).collect();
         let mut gone: Vec<(Arc<str>, &'static str)> =
-            found.iter().flatten().map(|id| (id.clone(), "it left")).collect();
+            found.iter().flatten().map(|id| (id.clone(), "left the group")).collect();
         gone.sort_unstable();
         gone.dedup();
         self.remove_members(&gone, cx);
@@ -271,11 +274,12 @@ impl<R> Group<R> {
             None if leaving.group_instance_id.is_some() => return Err(Error::UnknownMemberId),
             None => leaving.member_id.as_str().into(),
         };
-        // Members of the other protocol have another way to leave, but administrators remove both by this one.
+        // Consumer-protocol members leave through a heartbeat, but admins remove both kinds through
+        // LeaveGroup.
         if self.state.members.contains_key(&id) { Ok(id) } else { Err(Error::UnknownMemberId) }
     }
 
-    /// Whether the group could be one of the classic protocol: it has members, and none speaks the other.
+    /// Returns whether the group can be downgraded: it has members, and all of them use the classic protocol.
     pub(crate) fn speaks_classic_alone(&self, config: &Config) -> bool {
         let mut members = self.state.members.values();
         let count = self.state.members.len();
@@ -286,12 +290,12 @@ impl<R> Group<R> {
 }
 
 impl Member {
-    /// The protocol that a member of the classic protocol prefers.
+    /// Returns the preferred protocol of a classic member.
     pub(super) fn protocol(&self) -> Option<&Protocol> {
         self.metadata.classic.as_ref()?.protocols.first()
     }
 
-    /// What the member may consume, as clients of the classic protocol read it.
+    /// Encodes the member's assignment in the classic protocol's format.
     pub(super) fn assignment(&self, topics: &dyn Topics) -> Option<Bytes> {
         let subscription = EmbeddedSubscription::decode(&self.protocol()?.metadata, topics).ok()?;
         subscription.encode_assignment(&self.current.assigned, topics).ok()

@@ -1,4 +1,4 @@
-//! From the classic protocol and back.
+//! Conversion from and to a classic group.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::groups::log::{
 };
 
 impl<R> Group<R> {
-    /// A group with the members of a classic one, each with what its leader assigned to it last.
+    /// Creates a group from the members of a classic group, each with its last assignment.
     pub(crate) fn take_over(
         group_id: &Arc<str>,
         handover: Handover,
@@ -31,7 +31,7 @@ impl<R> Group<R> {
         for (id, metadata, _) in &members {
             group.put(ConsumerRecord::Member(id.clone(), Some(metadata.clone())), &mut records);
         }
-        // Another hash makes the first heartbeat begin an epoch.
+        // A mismatched hash makes the first heartbeat bump the group epoch.
         let metadata_hash = if has_seats { 0 } else { group.state.metadata_hash(topics) };
         group.put(ConsumerRecord::Epoch(Some(GroupEpoch { epoch, metadata_hash })), &mut records);
         for (id, _, current) in &members {
@@ -47,7 +47,7 @@ impl<R> Group<R> {
         Ok((group, records))
     }
 
-    /// What a classic group takes over, once all members speak that protocol.
+    /// Exports the group for a downgrade, once all members use the classic protocol.
     pub(crate) fn hand_over(&self, topics: &dyn Topics) -> Handover {
         let members = self.state.members.iter().map(|(id, member)| {
             let MemberMetadata { instance_id, client_id, client_host, classic, .. } = member.metadata.clone();
@@ -64,7 +64,7 @@ impl<R> Group<R> {
             };
             HandedOver { value, protocols: classic.protocols }
         });
-        // Members go on in the epoch that they know: the group's own may have risen since.
+        // Members continue in the epoch that they know. The group epoch may be higher.
         let epochs = self.state.members.values().map(|member| member.current.epoch);
         Handover {
             generation_id: epochs.max().unwrap_or(0),
@@ -75,7 +75,8 @@ impl<R> Group<R> {
     }
 }
 
-/// Assignors whose consumers do without what else an assignment tells them. librdkafka sends each back what it said itself.
+/// Assignors whose consumers do not need the user data in an assignment. librdkafka only echoes each member's
+/// own data.
 pub(crate) const STICKY_ASSIGNORS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 fn take_over_member(
@@ -87,18 +88,18 @@ fn take_over_member(
     let HandedOver { value, protocols } = member;
     let refuse = |message| Refusal::new(Error::GroupIdNotFound, message);
     if is_streams(&protocols) {
-        let message = "a Kafka Streams application has this group id: consumers need another one";
+        let message = "a Kafka Streams application uses this group id; use a different group id";
         return Err(refuse(message.to_owned()));
     }
     let own_assignor =
-        || refuse(format!("member {} uses an assignor that only its clients understand", value.member_id));
+        || refuse(format!("member {} uses a custom assignor that cannot be migrated", value.member_id));
     let subscription = EmbeddedSubscription::decode(&value.subscription, topics);
     let subscription = subscription.map_err(|_| own_assignor())?;
     let assignment = EmbeddedAssignment::decode(&value.assignment, topics).map_err(|_| own_assignor())?;
     if assignment.has_user_data && !STICKY_ASSIGNORS.contains(&assignor) {
         return Err(own_assignor());
     }
-    // Between generations the members themselves say what they have.
+    // During a rebalance there is no assignment, so use the partitions that the member reports as owned.
     let assigned = assignment.partitions.unwrap_or(subscription.owned);
     let since = |(id, partitions): (_, std::collections::BTreeSet<i32>)| {
         (id, partitions.into_iter().map(|partition| (partition, epoch)).collect())

@@ -1,4 +1,5 @@
-//! A group of the consumer protocol whose coordinator is in another cluster, as its members here were told of it.
+//! The local copy of a consumer-protocol group that a mirror's source coordinates, built from the proxied
+//! responses.
 
 use std::sync::Arc;
 
@@ -13,28 +14,28 @@ use crate::groups::log::{
     TargetEpoch,
 };
 
-/// Stands in a record for the hash of the group's topics, and says that the record is of a copy. No topics have this hash,
-/// so the first heartbeat that is answered here has all partitions shared out among the members that are here.
+/// The sentinel metadata hash that marks a group as a copy. It matches no real topics, so the first locally
+/// served heartbeat reassigns all partitions among the local members.
 const COPIED: i64 = 1;
 
 impl<R> Group<R> {
-    /// Whether it is a copy with members.
+    /// Returns whether the group is a copy and has members.
     pub(crate) fn is_copy(&self) -> bool {
         !self.is_empty() && self.state.epoch.is_some_and(|epoch| epoch.metadata_hash == COPIED)
     }
 
-    /// The copy is coordinated here from now on.
+    /// Starts coordinating the copy locally.
     pub(crate) fn resume(&mut self, cx: &Context<'_, R>) {
         self.was_copy = true;
         self.loaded(cx);
     }
 
-    /// The members, and what they say about themselves.
+    /// Returns the members with their metadata.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&Arc<str>, &MemberMetadata)> {
         self.state.members.iter().map(|(id, member)| (id, &member.metadata))
     }
 
-    /// Notes a heartbeat and its answer. Most of them change nothing.
+    /// Records a proxied heartbeat and its response. Most heartbeats change nothing.
     pub(crate) fn copy_heartbeat(
         &mut self,
         mut request: HeartbeatRequest,
@@ -75,7 +76,7 @@ impl<R> Group<R> {
         self.write(records, cx);
     }
 
-    /// A member of the copy is gone.
+    /// Removes a member from the copy.
     pub(crate) fn remove_copied(&mut self, id: &str, cx: &mut Context<'_, R>) {
         if self.state.members.contains_key(id) {
             let mut records = Vec::new();
@@ -85,13 +86,15 @@ impl<R> Group<R> {
         }
     }
 
-    /// A member is to keep what it has, as far as the balance allows.
+    /// Sets both the current and the target assignment, so that the assignor later moves as few partitions as
+    /// possible.
     fn put_current(&mut self, id: Arc<str>, current: CurrentAssignment, records: &mut Vec<ConsumerRecord>) {
         self.put(ConsumerRecord::Target(id.clone(), Some(indexes(&current.assigned))), records);
         self.put(ConsumerRecord::Current(id, Some(current)), records);
     }
 
-    /// The source gives a partition away only when its last owner has given it up, or is gone.
+    /// Removes `taken` from all other members. The source reassigns a partition only after its owner has
+    /// revoked it or left.
     fn take_from_others(&mut self, id: &str, taken: &HeldPartitions, records: &mut Vec<ConsumerRecord>) {
         let others = self.state.members.iter().filter(|(other, _)| ***other != *id);
         let mut changed = Vec::new();
@@ -107,7 +110,7 @@ impl<R> Group<R> {
         changed.into_iter().for_each(|(other, next)| self.put_current(other, next, records));
     }
 
-    /// A regular expression matches the topics that were assigned for it, until it is looked up here.
+    /// Treats the assigned topics as the matches of `regex` until it is resolved locally.
     fn copy_matches(
         &mut self,
         regex: &str,
@@ -125,7 +128,8 @@ impl<R> Group<R> {
 }
 
 impl CurrentAssignment {
-    /// What a member has once it was told this. What it is to give up it has until it says that it has not.
+    /// Returns the assignment after a response. The member holds revoked partitions until it stops reporting
+    /// them as owned.
     fn after(&self, told: &Heartbeat, owned: Option<&Partitions>) -> Self {
         let epoch = told.member_epoch;
         let mut assigned = self.assigned.clone();

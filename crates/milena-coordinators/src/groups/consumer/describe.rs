@@ -1,4 +1,4 @@
-//! What people and admin clients see of a group.
+//! Group descriptions for admin clients.
 
 use super::Group;
 use super::requests::{DescribedMember, Description};
@@ -6,7 +6,7 @@ use crate::groups::Config;
 use crate::groups::log::{MemberState, Partitions};
 
 impl<R> Group<R> {
-    /// Kafka's name of the group's state.
+    /// Returns Kafka's name for the group's state.
     #[must_use]
     pub fn state_name(&self) -> &'static str {
         let target_epoch = self.state.target_epoch();
@@ -22,7 +22,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// The group as ConsumerGroupDescribe shows it.
+    /// Describes the group for ConsumerGroupDescribe.
     pub(crate) fn describe(&self, config: &Config) -> Description {
         let members = self.state.members.iter().map(|(id, member)| DescribedMember {
             member_id: id.to_string(),
@@ -39,7 +39,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Whether members are subscribed to a topic.
+    /// Returns whether any member subscribes to `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.state.subscriptions().any(|subscription| self.state.wants(subscription, topic))
     }

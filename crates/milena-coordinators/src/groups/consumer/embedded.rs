@@ -1,4 +1,4 @@
-//! What consumers of the classic protocol put into JoinGroup and SyncGroup: `ConsumerProtocolSubscription` and
+//! The payloads that classic consumers embed in JoinGroup and SyncGroup: `ConsumerProtocolSubscription` and
 //! `ConsumerProtocolAssignment`, versions 0 to 3.
 
 use std::collections::BTreeSet;
@@ -10,12 +10,12 @@ use crate::groups::classic::Protocol;
 use crate::groups::log::codec::{DecodeError, EncodeError, Reader, put_i16, put_i32, put_string};
 use crate::groups::log::{HeldPartitions, Partitions};
 
-/// What a consumer says when it joins.
+/// A decoded `ConsumerProtocolSubscription`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct EmbeddedSubscription {
     version: i16,
     pub(super) topics: BTreeSet<String>,
-    /// What it has; topics that are gone are left out.
+    /// The owned partitions, without deleted topics.
     pub(super) owned: Partitions,
     pub(super) rack_id: Option<String>,
 }
@@ -42,7 +42,7 @@ impl EmbeddedSubscription {
         Ok(subscription)
     }
 
-    /// An assignment that this consumer can read.
+    /// Encodes an assignment in the version that this consumer uses.
     pub(super) fn encode_assignment(
         &self,
         assigned: &HeldPartitions,
@@ -64,12 +64,12 @@ impl EmbeddedSubscription {
     }
 }
 
-/// What a leader has assigned to a consumer.
+/// A decoded `ConsumerProtocolAssignment`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct EmbeddedAssignment {
-    /// Nothing where there was no assignment yet.
+    /// The assigned partitions, or `None` before the first assignment.
     pub(crate) partitions: Option<Partitions>,
-    /// Whether the assignor tells the consumer something besides.
+    /// Whether the assignment carries assignor-specific user data.
     pub(crate) has_user_data: bool,
 }
 
@@ -86,10 +86,11 @@ impl EmbeddedAssignment {
     }
 }
 
-/// The assignor of Kafka Streams, as JoinGroup names it.
+/// The JoinGroup protocol name of the Kafka Streams assignor.
 const STREAMS: &str = "stream";
 
-/// Whether a member is part of a Streams application. It has to be told more than its partitions, which this broker cannot.
+/// Returns whether a member belongs to a Streams application. Such a member needs user data that the broker
+/// cannot produce.
 pub(super) fn is_streams(protocols: &[Protocol]) -> bool {
     protocols.iter().any(|protocol| protocol.name == STREAMS)
 }

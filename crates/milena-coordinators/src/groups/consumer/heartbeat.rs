@@ -16,7 +16,7 @@ use crate::groups::log::{
 use crate::groups::{Config, Error};
 
 impl HeartbeatRequest {
-    /// What the member says about itself now; what it leaves out is as it was.
+    /// Returns the member's updated metadata. Omitted fields keep their previous values.
     pub(super) fn metadata(self, last: MemberMetadata) -> MemberMetadata {
         let subscription = match (self.topics, self.regex) {
             (None, None) => last.subscription,
@@ -37,7 +37,7 @@ impl HeartbeatRequest {
         }
     }
 
-    /// Whether the member says nothing about itself that is not known.
+    /// Returns whether the request leaves the member's metadata unchanged.
     fn repeats(&self, last: &MemberMetadata) -> bool {
         self.topics.is_none()
             && self.regex.is_none()
@@ -50,7 +50,7 @@ impl HeartbeatRequest {
             && last.classic.is_none()
     }
 
-    /// Whether any group could take the request.
+    /// Validates the request, independent of group state.
     pub(crate) fn check(&self, config: &Config) -> Result<(), Refusal> {
         let is_blank = |text: &Option<String>| text.as_ref().is_some_and(|text| text.trim().is_empty());
         let joins = self.member_epoch == JOINING;
@@ -60,17 +60,20 @@ impl HeartbeatRequest {
             (self.group_id.trim().is_empty(), "the group id is empty"),
             (is_blank(&self.instance_id), "the instance id is empty"),
             (is_blank(&self.rack_id), "the rack id is empty"),
-            (joins && self.rebalance_timeout_ms.is_none(), "a member that joins says its rebalance timeout"),
-            (joins && self.owned != Some(Partitions::new()), "a member that joins has no partitions yet"),
+            (joins && self.rebalance_timeout_ms.is_none(), "a joining member must set a rebalance timeout"),
+            (
+                joins && self.owned != Some(Partitions::new()),
+                "a joining member must send an empty partition list",
+            ),
             (
                 joins && self.topics.is_none() && self.regex.is_none(),
-                "a member that joins says what it wants",
+                "a joining member must subscribe to topics or a regular expression",
             ),
             (
                 self.member_epoch == AWAY && self.instance_id.is_none(),
-                "only static members leave to come back",
+                "member epoch -2 requires an instance id",
             ),
-            (self.member_epoch < AWAY, "there is no such member epoch"),
+            (self.member_epoch < AWAY, "the member epoch must be at least -2"),
         ];
         if let Some((_, message)) = wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
             return Err(Refusal::new(Error::InvalidRequest, message));
@@ -78,7 +81,8 @@ impl HeartbeatRequest {
         match &self.assignor {
             Some(name) if !config.consumer_assignors.iter().any(|known| known.name() == name) => {
                 let known: Vec<&str> = config.consumer_assignors.iter().map(|known| known.name()).collect();
-                let message = format!("{name} is none of the assignors here: {}", known.join(", "));
+                let message =
+                    format!("assignor {name} is not supported; supported assignors: {}", known.join(", "));
                 Err(Refusal::new(Error::UnsupportedAssignor, message))
             }
             _ => Ok(()),
@@ -87,7 +91,8 @@ impl HeartbeatRequest {
 }
 
 impl<R> Group<R> {
-    /// Takes a heartbeat. It is answered when there are targets, and what it rests on is committed.
+    /// Handles a heartbeat. Responds once the target assignment is ready and the group's records are
+    /// committed.
     pub(crate) fn heartbeat(&mut self, request: HeartbeatRequest, token: R, cx: &mut Context<'_, R>) {
         let response = match request.member_epoch {
             _ if self.is_dead => Err(Error::CoordinatorNotAvailable.into()),
@@ -105,30 +110,33 @@ impl<R> Group<R> {
         let holder = self.holder(request.instance_id.as_deref());
         if let Some((holder, member)) = holder.filter(|(id, _)| ***id != *request.member_id) {
             let error = match joins {
-                // It has left to come back, or it is to be replaced by a program of the new protocol.
+                // The static member left temporarily, or it is a classic member that restarts with the new
+                // protocol.
                 true if member.current.epoch == AWAY || member.metadata.classic.is_some() => return Ok(()),
                 true => Error::UnreleasedInstanceId,
                 false => Error::FencedInstanceId,
             };
-            return Err(Refusal::new(error, format!("member {holder} has this instance id")));
+            return Err(Refusal::new(error, format!("the instance id is in use by member {holder}")));
         }
         match self.state.members.get(request.member_id.as_str()) {
             Some(member) => {
-                // librdkafka gives a heartbeat up that waits for a cut, and repeats it without saying what it has. The first
-                // one has raised its epoch by then, and no epoch rises before all that was to go is given up.
+                // librdkafka times out a heartbeat that waits for a cutover, and retries it without its owned
+                // partitions. The first attempt has bumped the member epoch by then, which happens only after
+                // all revocations are complete.
                 let nothing_else = self.was_copy.then(Partitions::new);
                 member.check_epoch(request.member_epoch, request.owned.as_ref().or(nothing_else.as_ref()))
             }
             None if !joins => Err(unknown_member(&request.member_id)),
             None if self.is_full(config) => {
-                let message = format!("the group has {} members already", config.consumer_max_size);
+                let message =
+                    format!("the group has reached its maximum of {} members", config.consumer_max_size);
                 Err(Refusal::new(Error::GroupMaxSizeReached, message))
             }
             None => Ok(()),
         }
     }
 
-    /// The static member of that instance id.
+    /// Returns the static member with the given instance id.
     pub(super) fn holder(&self, instance_id: Option<&str>) -> Option<(&Arc<str>, &Member)> {
         let id = self.state.static_members.get(instance_id?)?;
         Some((id, self.state.members.get(id)?))
@@ -144,7 +152,7 @@ impl<R> Group<R> {
         let had_left = self.state.members.get(&id).is_some_and(|member| member.is_vacancy());
         self.bring_back_to_vacancy(&id, &mut records);
         let member = self.state.members.get(&id);
-        // A member that sends all about itself, or an old epoch, may have missed an answer.
+        // A member that sends a full request or an old epoch may have missed a response.
         let is_full = request.is_full();
         let up_to_date = member.filter(|member| !is_full && request.member_epoch == member.current.epoch);
         let known = up_to_date.map(|member| member.current.assigned.clone());
@@ -171,7 +179,7 @@ impl<R> Group<R> {
         self.answer_with_targets(waiting, records, cx);
     }
 
-    /// A static member that comes back, under its old id or another one, takes over what it had.
+    /// Restores the assignment of a static member that rejoins with its old or a new member id.
     pub(super) fn bring_back_static_member(
         &mut self,
         instance_id: Option<&str>,
@@ -193,7 +201,7 @@ impl<R> Group<R> {
         self.put(ConsumerRecord::Current(id.clone(), Some(current)), records);
     }
 
-    /// Takes back what the log says of a member.
+    /// Removes a member and adds its tombstones to `records`.
     pub(super) fn forget_member(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
         self.deadlines.remove(id);
         self.hurried.remove(id);
@@ -212,23 +220,23 @@ impl<R> Group<R> {
             let (holder, _) =
                 self.holder(request.instance_id.as_deref()).ok_or_else(|| unknown_member(&id))?;
             if *holder != id {
-                let message = format!("member {holder} has this instance id");
+                let message = format!("the instance id is in use by member {holder}");
                 return Err(Refusal::new(Error::FencedInstanceId, message));
             }
         }
         let member = self.state.members.get(&id).ok_or_else(|| unknown_member(&id))?;
         if request.member_epoch == AWAY {
-            // It has nothing any more, so there is nothing that it could still give up.
+            // The member has stopped consuming, so no revocation is outstanding.
             let (state, revoking) = (MemberState::Stable, HeldPartitions::new());
             let current = CurrentAssignment { epoch: AWAY, state, revoking, ..member.current.clone() };
             let mut records = Vec::new();
             self.put(ConsumerRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
-            // From now on it has a whole session to come back.
+            // The member has a full session timeout to return.
             self.touch(&id, cx);
             self.expect_revocation(&id, cx);
         } else if !member.is_vacancy() && !self.vacate(&id, 0, cx) {
-            self.remove_members(&[(id, "it left")], cx);
+            self.remove_members(&[(id, "left the group")], cx);
         }
         Ok(Heartbeat {
             member_id: request.member_id.clone(),
@@ -240,10 +248,10 @@ impl<R> Group<R> {
 }
 
 impl Member {
-    /// Whether a member may go on from the epoch that it names, with what it says that it has.
+    /// Checks the member epoch of a request, taking the reported partitions into account.
     fn check_epoch(&self, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
         let current = &self.current;
-        // The answer that told of the new epoch may have been lost.
+        // The response with the new epoch may have been lost.
         let has_missed_one = epoch < current.epoch
             && epoch == current.previous_epoch
             && owned.is_some_and(|owned| {
@@ -254,7 +262,7 @@ impl Member {
         if epoch == JOINING || epoch == current.epoch || has_missed_one {
             return Ok(());
         }
-        let message = format!("the member is in epoch {}, not {epoch}: it has to join again", current.epoch);
+        let message = format!("the member epoch is {}, not {epoch}; the member must rejoin", current.epoch);
         Err(Refusal::new(Error::FencedMemberEpoch, message))
     }
 }

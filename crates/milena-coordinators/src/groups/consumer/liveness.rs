@@ -1,4 +1,4 @@
-//! Members that are not heard of, or do not do what they have to.
+//! Removal of members that miss a session, revocation, join or sync deadline.
 
 use std::sync::Arc;
 
@@ -8,23 +8,23 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::MemberState;
 
-/// When a member is given up, and for which reason.
+/// The deadlines at which a member is removed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadlines {
-    /// It has not been heard of.
+    /// Deadline for the next heartbeat.
     pub(super) session_ms: i64,
-    /// It has not given up partitions.
+    /// Deadline for revoking partitions.
     pub(super) revocation_ms: i64,
-    /// A member of the classic protocol has not joined again.
+    /// Deadline for a classic member to rejoin.
     pub(super) join_ms: i64,
-    /// A member of the classic protocol has not asked for its assignment.
+    /// Deadline for a classic member to send SyncGroup.
     pub(super) sync_ms: i64,
 }
 
-/// A deadline that never comes.
+/// A deadline that never expires.
 pub(super) const NEVER: i64 = i64::MAX;
 
-const SESSION_ENDED: &str = "its session has ended";
+const SESSION_ENDED: &str = "session timed out";
 
 impl Default for Deadlines {
     fn default() -> Self {
@@ -36,26 +36,26 @@ impl Deadlines {
     fn next(&self) -> (i64, &'static str) {
         let all = [
             (self.session_ms, SESSION_ENDED),
-            (self.revocation_ms, "it did not give up partitions in time"),
-            (self.join_ms, "it did not join again in time"),
-            (self.sync_ms, "it did not ask for its assignment in time"),
+            (self.revocation_ms, "did not revoke partitions in time"),
+            (self.join_ms, "did not rejoin in time"),
+            (self.sync_ms, "no SyncGroup in time"),
         ];
         all.into_iter().min_by_key(|(at_ms, _)| *at_ms).unwrap_or((NEVER, ""))
     }
 }
 
 impl<R> Group<R> {
-    /// When [`Self::tick`] is next of use.
+    /// Returns when [`Self::tick`] must run next.
     pub(crate) fn wake_at_ms(&self) -> i64 {
         self.wake_at_ms
     }
 
-    /// Makes sure that the group is looked after at `deadline_ms`.
+    /// Schedules a tick no later than `deadline_ms`.
     pub(super) fn arm(&mut self, deadline_ms: i64) {
         self.wake_at_ms = self.wake_at_ms.min(deadline_ms);
     }
 
-    /// A member has been heard of: its session begins anew.
+    /// Renews a member's session.
     pub(super) fn touch(&mut self, id: &Arc<str>, cx: &Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else { return };
         let timeout_ms = self.patience_ms(member, cx.config);
@@ -75,8 +75,8 @@ impl<R> Group<R> {
         self.arm(deadline_ms);
     }
 
-    /// A member that is to give up partitions has its rebalance timeout for that. Those of the classic protocol have to join
-    /// again, and static members that are away have none.
+    /// Gives a member its rebalance timeout to revoke partitions. Classic members have a join deadline
+    /// instead, and static members that left temporarily have none.
     pub(super) fn expect_revocation(&mut self, id: &Arc<str>, cx: &Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else { return };
         let is_revoking = member.current.state == MemberState::UnrevokedPartitions
@@ -87,7 +87,7 @@ impl<R> Group<R> {
         self.set_deadline(id, timeout_ms, cx, |deadlines| &mut deadlines.revocation_ms);
     }
 
-    /// The log has been read: members have a whole session to find this coordinator.
+    /// Finishes loading, and gives every member a full session timeout to find this coordinator.
     pub(crate) fn loaded(&mut self, cx: &Context<'_, R>) {
         let members: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
         for id in members {
@@ -97,7 +97,7 @@ impl<R> Group<R> {
         self.seats_loaded(cx);
     }
 
-    /// Does what is due.
+    /// Handles expired deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_, R>) {
         let mut due: Vec<(Arc<str>, &'static str)> = self
             .deadlines
@@ -118,7 +118,7 @@ impl<R> Group<R> {
         self.share_out(cx);
     }
 
-    /// Takes members out of the group, and shares out what they had.
+    /// Removes members and reassigns their partitions.
     pub(super) fn remove_members(&mut self, members: &[(Arc<str>, &'static str)], cx: &mut Context<'_, R>) {
         if members.is_empty() {
             return;

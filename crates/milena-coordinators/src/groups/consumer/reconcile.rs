@@ -1,47 +1,47 @@
-//! The next step of a member towards what it is to have.
+//! Reconciliation of a member's current assignment with its target assignment.
 //!
 //! ```text
-//!             must give up partitions            confirmed
+//!             must revoke partitions             confirmed
 //!   Stable ------------------------> Unrevoked -----------+
 //!     ^  |                               ^                |
-//!     |  | others still have what it     | the target     | others still have some
-//!     |  | is to get                     | has changed    | of what it is to get
+//!     |  | others still own              | the target     | others still own
+//!     |  | target partitions             | changed        | target partitions
 //!     |  +-----------------------------> Unreleased <-----+
-//!     +---- all is free ------------------+
+//!     +---- all released -----------------+
 //! ```
 //!
-//! A member that must give something up stays in its epoch until it has confirmed that. It gets a partition only once
-//! no other member has it, so no partition ever has two owners.
+//! A member that must revoke partitions stays in its epoch until it confirms the revocation. It gets a
+//! partition only after the previous owner has released it, so no partition ever has two owners.
 
 use uuid::Uuid;
 
 use crate::groups::log::{CurrentAssignment, HeldPartitions, MemberState, Partitions};
 
-/// What decides on a member's next step.
+/// The inputs of one reconciliation step.
 pub(super) struct Step<'a> {
-    /// The epoch of the targets.
+    /// The target assignment epoch.
     pub(super) target_epoch: i32,
-    /// What the member is to have.
+    /// The member's target assignment.
     pub(super) target: &'a Partitions,
-    /// What the member says that it has; nothing if it did not say.
+    /// The partitions that the member reports as owned, or `None` if the request omits them.
     pub(super) owned: Option<&'a Partitions>,
     /// Whether the member is subscribed to a topic.
     pub(super) is_subscribed: &'a dyn Fn(Uuid) -> bool,
-    /// Whether some member has a partition.
+    /// Whether any member owns a partition.
     pub(super) is_held: &'a dyn Fn(Uuid, i32) -> bool,
-    /// Whether the member has just subscribed to something else.
+    /// Whether this request changed the subscription.
     pub(super) subscription_changed: bool,
 }
 
-/// The member has to give up all that it has and join again.
+/// The member must abandon all its partitions and rejoin.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Fenced;
 
 impl Step<'_> {
-    /// What the member has next; nothing if that does not change.
+    /// Returns the member's next assignment, or `None` if it is unchanged.
     pub(super) fn take(&self, member: &CurrentAssignment) -> Result<Option<CurrentAssignment>, Fenced> {
         let next = match member.state {
-            // Most heartbeats say and change nothing.
+            // The common case: nothing has changed.
             MemberState::Stable if member.epoch == self.target_epoch && !self.subscription_changed => {
                 return Ok(None);
             }
@@ -52,7 +52,7 @@ impl Step<'_> {
             MemberState::UnrevokedPartitions if self.may_own(&member.revoking) => {
                 self.without_unsubscribed(member)
             }
-            // Its subscription may have changed before there was a target for that.
+            // The subscription may have changed before a target was computed for it.
             MemberState::UnrevokedPartitions => {
                 self.towards_target(member, member.epoch.saturating_add(1).min(self.target_epoch))
             }
@@ -83,7 +83,7 @@ impl Step<'_> {
                 if holds(&assigned, *topic_id, *partition) {
                     continue;
                 }
-                // What it has just given up itself is free for it.
+                // The member can take back a partition that it has just revoked itself.
                 if (self.is_held)(*topic_id, *partition) && !holds(&member.revoking, *topic_id, *partition) {
                     state = MemberState::UnreleasedPartitions;
                 } else {
@@ -94,7 +94,7 @@ impl Step<'_> {
         advance(member, self.target_epoch, state, assigned, HeldPartitions::new())
     }
 
-    /// Topics that the member is no longer subscribed to go at once, whatever the target says.
+    /// Revokes unsubscribed topics immediately, regardless of the target.
     fn without_unsubscribed(&self, member: &CurrentAssignment) -> CurrentAssignment {
         let mut next = member.clone();
         if !self.subscription_changed {
@@ -114,7 +114,7 @@ impl Step<'_> {
         next
     }
 
-    /// Whether the member may still have some of these partitions: it has them until it says that it has not.
+    /// Returns whether the member may still own any of `partitions`. It owns them until it reports otherwise.
     fn may_own(&self, partitions: &HeldPartitions) -> bool {
         self.owned.is_none_or(|owned| {
             let mut owned = owned.iter().flat_map(|(id, list)| list.iter().map(move |index| (*id, *index)));

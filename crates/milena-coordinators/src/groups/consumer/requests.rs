@@ -7,50 +7,51 @@ use super::topic_regex::{TopicRegex, Viewer};
 use crate::groups::Error;
 use crate::groups::log::{CurrentAssignment, MemberMetadata, Partitions};
 
-/// The epoch of a member that joins.
+/// The member epoch of a join request.
 pub const JOINING: i32 = 0;
-/// The epoch of a member that leaves.
+/// The member epoch of a leave request.
 pub const LEAVING: i32 = -1;
-/// The epoch of a static member that leaves to come back.
+/// The member epoch of a static member that leaves temporarily.
 pub const AWAY: i32 = -2;
 
-/// ConsumerGroupHeartbeat, versions 0 and 1. What has not changed since the last one may be left out.
+/// ConsumerGroupHeartbeat, versions 0 and 1. Fields that are unchanged since the last heartbeat may be
+/// omitted.
 #[derive(Debug, Clone)]
 pub struct HeartbeatRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// Empty for a member of version 0 that has no id yet.
+    /// The member id. Empty in the first version 0 request.
     pub member_id: String,
-    /// Random bits for such a member's id.
+    /// The id to assign if `member_id` is empty.
     pub new_member_id: Uuid,
-    /// Whether the member has to bring an id: version 1.
+    /// Whether the client must generate the member id (version 1).
     pub requires_member_id: bool,
-    /// [`JOINING`], [`LEAVING`], [`AWAY`] or the epoch that the member is in.
+    /// [`JOINING`], [`LEAVING`], [`AWAY`] or the member's current epoch.
     pub member_epoch: i32,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// Where the member runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
-    /// How long the member may take to give partitions up, in milliseconds.
+    /// Time allowed for revoking partitions, in milliseconds.
     pub rebalance_timeout_ms: Option<i32>,
-    /// The topics that it wants by name.
+    /// The subscribed topic names.
     pub topics: Option<BTreeSet<String>>,
-    /// A regular expression for those that it wants besides.
+    /// A regular expression for additional topics.
     pub regex: Option<TopicRegex>,
-    /// Who looks for topics that match; none for whoever may see all.
+    /// The authorization filter for topics that match `regex`. `None` if the client may see all topics.
     pub viewer: Option<Arc<dyn Viewer>>,
-    /// The assignor that it prefers.
+    /// The preferred assignor.
     pub assignor: Option<String>,
-    /// What it has.
+    /// The partitions that the member owns.
     pub owned: Option<Partitions>,
     /// The client id in the request's header.
     pub client_id: String,
-    /// The client's address, as it is shown to people.
+    /// The client's address, for display.
     pub client_host: String,
 }
 
 impl HeartbeatRequest {
-    /// Whether the member says all about itself, as it does when it joins and after errors.
+    /// Returns whether the request has all fields, as it does on join and after errors.
     pub(super) fn is_full(&self) -> bool {
         self.rebalance_timeout_ms.is_some()
             && (self.topics.is_some() || self.regex.is_some())
@@ -58,28 +59,28 @@ impl HeartbeatRequest {
     }
 }
 
-/// The answer to ConsumerGroupHeartbeat.
+/// The ConsumerGroupHeartbeat response.
 pub type HeartbeatResponse = Result<Heartbeat, Refusal>;
 
-/// What a member is told.
+/// A successful heartbeat response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The member's id.
     pub member_id: String,
-    /// The epoch that it is in now.
+    /// The member's new epoch.
     pub member_epoch: i32,
-    /// When to send the next heartbeat, in milliseconds; 0 for a member that has left.
+    /// The heartbeat interval, in milliseconds. 0 for a member that has left.
     pub interval_ms: i32,
-    /// What it may consume; nothing if it knows that already.
+    /// The member's assignment, or `None` if it is unchanged.
     pub assignment: Option<Partitions>,
 }
 
-/// Why a request is refused.
+/// An error response with a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// What clients go by.
+    /// The error code.
     pub error: Error,
-    /// What people read; empty if the error says it all.
+    /// The error message, which may be empty.
     pub message: String,
 }
 
@@ -98,11 +99,11 @@ impl From<Error> for Refusal {
 /// A group as ConsumerGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// The state, by Kafka's name.
+    /// Kafka's name for the state.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,
-    /// The epoch of the members' targets.
+    /// The target assignment epoch.
     pub target_epoch: i32,
     /// The assignor in use.
     pub assignor: &'static str,
@@ -115,10 +116,10 @@ pub struct Description {
 pub struct DescribedMember {
     /// The member's id.
     pub member_id: String,
-    /// What it says about itself.
+    /// The member's metadata.
     pub metadata: MemberMetadata,
-    /// What it has.
+    /// The current assignment.
     pub current: CurrentAssignment,
-    /// What it is to have.
+    /// The target assignment.
     pub target: Partitions,
 }

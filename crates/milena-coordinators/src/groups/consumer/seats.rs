@@ -1,8 +1,12 @@
-//! Rolling restarts that move no partition but those of the member that goes, in groups with `milena.restart.grace.ms`.
+//! Rolling restarts that move only the leaving member's partitions, for groups with
+//! `milena.restart.grace.ms`.
 //!
-//! A member that leaves is *away*, as static members are, and its target stays. One that comes begins no epoch: it takes the target of
-//! one that is away and wanted the same, or is a *spare* without partitions until there is one. Where either waits for longer than the
-//! grace, partitions are shared out as ever. Only targets change hands here: `reconcile` sees to it that a partition has one owner.
+//! A leaving member becomes a *vacancy*: it is *away*, like a static member, and keeps its target assignment.
+//! A new member does not bump the group epoch. It takes the target of an away member with the same
+//! subscription, or waits without partitions as a *spare* until there is one. If either outlasts the grace
+//! period, partitions are reassigned as usual.
+//!
+//! This module only transfers targets. `reconcile` ensures that a partition has a single owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,11 +21,11 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, MemberState, Partitions};
 
-/// A spare's target names this topic, which is none, without partitions. So the log tells it from a member that an assignor had nothing
-/// for, and the next assignor takes the mark away.
+/// The placeholder topic id in a spare's target, with no partitions. In the log it distinguishes a spare from
+/// a member with an empty assignment. The next assignor run removes it.
 const SPARE_MARK: Uuid = Uuid::nil();
 
-/// Whether one member can do another's work.
+/// Returns whether one member can replace the other.
 fn is_alike(one: &MemberMetadata, other: &MemberMetadata) -> bool {
     one.subscription == other.subscription
         && one.assignor == other.assignor
@@ -34,7 +38,7 @@ impl Member {
         self.current.epoch == AWAY
     }
 
-    /// Whether it is in the group only for a successor's sake.
+    /// Returns whether the member has left and only reserves its target for a successor.
     pub(super) fn is_vacancy(&self) -> bool {
         self.is_away() && self.metadata.instance_id.is_none()
     }
@@ -45,14 +49,14 @@ impl<R> Group<R> {
         self.state.has_target_in(id, SPARE_MARK)
     }
 
-    /// Whether `group.consumer.max.size` leaves no room for another member. A vacancy is room.
+    /// Returns whether the group has reached `group.consumer.max.size`. Vacancies do not count.
     pub(super) fn is_full(&self, config: &Config) -> bool {
         let members = &self.state.members;
         members.len() >= config.consumer_max_size
             && members.values().filter(|member| !member.is_vacancy()).count() >= config.consumer_max_size
     }
 
-    /// How long a member may be silent.
+    /// Returns how long the member may go without a heartbeat.
     pub(super) fn patience_ms(&self, member: &Member, config: &Config) -> i64 {
         let classic = member.metadata.classic.as_ref().map(|classic| classic.session_timeout_ms);
         let session_ms = i64::from(classic.unwrap_or_else(|| config.timeouts(&self.group_id).session_ms));
@@ -63,8 +67,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Lets a member go without a new epoch, if the group waits for successors; says whether it did. The member has not been heard of
-    /// for `silent_ms`.
+    /// Lets a member leave without an epoch bump if the grace period applies, and returns whether it did.
+    /// `silent_ms` is the time since the member's last heartbeat.
     pub(super) fn vacate(&mut self, id: &Arc<str>, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let Some(member) = self.state.members.get(id).filter(|_| grace_ms > 0) else { return false };
@@ -74,7 +78,7 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         if self.is_spare(id) {
-            // An assignor may be giving it a share.
+            // A running assignor may be giving the spare partitions.
             if self.state.epoch() != self.state.target_epoch() {
                 return false;
             }
@@ -84,7 +88,7 @@ impl<R> Group<R> {
         } else {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor = spares.any(|(_, spare)| is_alike(&spare.metadata, &member.metadata));
-            // A spare learns of it by its next heartbeat.
+            // A spare finds the vacancy with its next heartbeat, so wait at least that long.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -100,7 +104,8 @@ impl<R> Group<R> {
         true
     }
 
-    /// The vacancies of a group in which nobody else is left: it is empty at once, so that its offsets can be reset.
+    /// Returns the vacancies if no other members remain. Removing them empties the group, so that its offsets
+    /// can be reset.
     pub(super) fn needless_vacancies(&self) -> Vec<Arc<str>> {
         let members = &self.state.members;
         if members.values().all(|member| member.is_vacancy()) {
@@ -109,14 +114,15 @@ impl<R> Group<R> {
         Vec::new()
     }
 
-    /// Whether a new member can do without a new epoch: it is like one that is away, or like one that may be about to leave.
+    /// Returns whether a new member can join without an epoch bump. It must match an away member, or a
+    /// current member that it may be about to replace.
     pub(super) fn has_seat_for(&self, metadata: &MemberMetadata, config: &Config) -> bool {
         if config.restart_grace_ms(&self.group_id) == 0 {
             return false;
         }
         let seated = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
         let mut alike = seated.clone().filter(|member| is_alike(&member.metadata, metadata));
-        // No roll brings more new members at a time than there are old ones.
+        // A rolling restart never adds more members at once than the group already has.
         let is_roll = self.spares_until_ms.len() < seated.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
         alike.any(|member| may_wait || member.is_away())
@@ -142,7 +148,7 @@ impl<R> Group<R> {
         self.arm(until_ms);
     }
 
-    /// A member that has left joins again under its id: its target is still there.
+    /// Restores a member that rejoins with its old id. Its target is still reserved.
     pub(super) fn bring_back_to_vacancy(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
         if self.state.members.get(id).is_some_and(|member| member.is_away()) {
             let current = CurrentAssignment { epoch: JOINING, ..CurrentAssignment::default() };
@@ -150,7 +156,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// A spare takes the place of the member that has been away for longest.
+    /// Gives a spare the target of the matching member that has been away the longest.
     pub(super) fn offer_vacancy(
         &mut self,
         id: &Arc<str>,
@@ -163,14 +169,14 @@ impl<R> Group<R> {
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };
-        // In this state a member takes what its target has, though the epoch is the same.
+        // In this state the member picks up its new target although the epoch is unchanged.
         let current = CurrentAssignment { state: MemberState::UnreleasedPartitions, ..spare.current.clone() };
         let target = self.state.target(&gone);
         self.forget_member(&gone, records);
         self.put(ConsumerRecord::Target(id.clone(), Some((*target).clone())), records);
         self.put(ConsumerRecord::Current(id.clone(), Some(current)), records);
         self.spares_until_ms.pop_front();
-        // An assignor that is at work shares out to the one that has gone: it begins anew.
+        // Discard a running assignment job, because it would assign partitions to the departed member.
         self.assigning = None;
         cx.out.events.push(Event::Succeeded {
             group_id: self.group_id.to_string(),
@@ -179,7 +185,7 @@ impl<R> Group<R> {
         });
     }
 
-    /// The log has been read: spares have a whole grace to find a vacancy.
+    /// Gives spares a full grace period after the log is loaded.
     pub(super) fn seats_loaded(&mut self, cx: &Context<'_, R>) {
         self.spares_until_ms.clear();
         if self.state.epoch() == self.state.target_epoch() {
@@ -188,7 +194,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Spares get shares of their own once one of them has waited for long enough.
+    /// Triggers a reassignment that includes the spares when the earliest grace period expires.
     pub(super) fn look_after_spares(&mut self, cx: &mut Context<'_, R>) {
         if self.spares_until_ms.front().is_some_and(|until_ms| *until_ms <= cx.now_ms) {
             let mut records = Vec::new();

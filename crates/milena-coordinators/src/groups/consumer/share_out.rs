@@ -1,4 +1,4 @@
-//! When partitions have to be shared out anew, and the work that this takes.
+//! Group epoch bumps, and scheduling of the assignor and of regex resolution.
 
 use std::sync::Arc;
 
@@ -10,19 +10,19 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::{ConsumerRecord, GroupEpoch, MemberMetadata, TargetEpoch};
 
-/// How soon new topics are looked through again for a regular expression.
+/// Minimum interval between resolutions of a regular expression after topic changes.
 const MIN_RESOLVE_INTERVAL_MS: i64 = 10_000;
 
-/// A regular expression, and who looks for what it matches.
+/// The resolution state of a regular expression.
 #[derive(Debug)]
 pub(super) struct Lookup {
     viewer: Option<Arc<dyn Viewer>>,
-    /// The topics, by their version, that were looked through last, and when.
+    /// The topic metadata version and the time of the last resolution.
     last: Option<(u64, i64)>,
 }
 
 impl<R> Group<R> {
-    /// Takes over what a member says about itself; says whether it wants something else than before.
+    /// Updates a member's metadata. Returns whether its subscription changed.
     pub(super) fn set_metadata(
         &mut self,
         id: &Arc<str>,
@@ -38,7 +38,7 @@ impl<R> Group<R> {
             self.put(ConsumerRecord::Member(id.clone(), Some(metadata)), records);
             self.forget_unwanted_regexes(records);
         }
-        // Topics that are still being looked up make an epoch of their own.
+        // An unresolved regular expression bumps the epoch later, when it is resolved.
         let is_resolved = wants.regex.as_ref().is_none_or(|regex| self.state.is_resolved(regex));
         let must_share_out = self.state.epoch() == 0
             || wants.topics != wanted.topics
@@ -47,7 +47,8 @@ impl<R> Group<R> {
         wants != wanted
     }
 
-    /// Topics are looked for with the rights of the member that was heard of last.
+    /// Sets the authorization filter for a member's regular expression. The ACLs of the latest heartbeat's
+    /// sender apply.
     pub(super) fn look_as(&mut self, id: &str, viewer: Option<Arc<dyn Viewer>>) {
         let Some(member) = self.state.members.get(id) else { return };
         let Some(regex) = member.metadata.subscription.regex.as_deref() else { return };
@@ -65,7 +66,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Begins the next epoch if it must, or if the topics that members want have changed.
+    /// Bumps the group epoch if `must` is set or the subscribed topics have changed.
     pub(super) fn raise_epoch(
         &mut self,
         must: bool,
@@ -82,7 +83,7 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // The assignor gives spares their shares, too.
+        // The assignor also gives partitions to spares.
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };
@@ -97,7 +98,7 @@ impl<R> Group<R> {
         });
     }
 
-    /// Hands out the work that is to be done, unless it is being done.
+    /// Starts regex resolution and assignment if they are due and not already running.
     pub(super) fn start_work(&mut self, cx: &mut Context<'_, R>) {
         let Some(known) = cx.topics else { return };
         let regexes = if self.resolving.is_none() { self.due_regexes(cx) } else { Vec::new() };
@@ -114,7 +115,7 @@ impl<R> Group<R> {
         self.share_out(cx);
     }
 
-    /// Has partitions shared out, if they must be and the last time is long enough ago.
+    /// Starts the assignor if the target assignment is outdated and the assignment interval has passed.
     pub(super) fn share_out(&mut self, cx: &mut Context<'_, R>) {
         let Some(known) = cx.topics else { return };
         if self.assigning.is_none() && !self.is_empty() && self.state.epoch() > self.state.target_epoch() {
@@ -133,13 +134,13 @@ impl<R> Group<R> {
         }
     }
 
-    /// When partitions may be shared out again.
+    /// Returns the earliest time for the next assignment.
     pub(super) fn share_out_due_ms(&self, cx: &Context<'_, R>) -> i64 {
         let interval_ms = cx.config.timeouts(&self.group_id).assignment_interval_ms;
         self.assigned_at_ms.map_or(i64::MIN, |at_ms| at_ms.saturating_add(i64::from(interval_ms)))
     }
 
-    /// Regular expressions for which topics have to be looked through.
+    /// Returns the regular expressions that need to be resolved.
     fn due_regexes(&self, cx: &Context<'_, R>) -> Vec<Wanted> {
         let is_due = |(regex, lookup): &(&Arc<str>, &Lookup)| {
             let (version, at_ms) = lookup.last.unwrap_or((0, i64::MIN));
@@ -173,19 +174,20 @@ impl<R> Group<R> {
         AssignorGroup { members: members.collect(), subscriptions }
     }
 
-    /// The assignor is done. What it was to do for another life of the group means nothing to this one.
+    /// Applies the assignor's result. Ignores a result from a discarded job or an earlier instance of the group.
     pub(crate) fn assigned(&mut self, done: Assigned, cx: &mut Context<'_, R>) {
         if !self.assigning.as_ref().is_some_and(|assigning| Arc::ptr_eq(assigning, &done.work)) {
             return;
         }
         self.assigning = None;
-        // Where nobody got anything, nobody is disturbed so soon again: topics that are still looked for may come.
+        // An empty assignment does not start the interval, because topics that are still being resolved may
+        // follow.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }
         let mut records = Vec::new();
         for (member, target) in done.work.group.members.iter().zip(done.targets) {
-            // A static member may have come back under another id meanwhile.
+            // A static member may have rejoined with another member id meanwhile.
             let id = self.holder(member.instance_id.as_deref()).map_or(&member.id, |(id, _)| id).clone();
             if self.state.members.contains_key(&id) && *self.state.target(&id) != target {
                 self.put(ConsumerRecord::Target(id, Some(target)), &mut records);
@@ -198,7 +200,7 @@ impl<R> Group<R> {
         self.answer_waiting(cx);
     }
 
-    /// Regular expressions have been looked up.
+    /// Applies the result of regex resolution.
     pub(crate) fn resolved(&mut self, done: Resolved, cx: &mut Context<'_, R>) {
         if !self.resolving.as_ref().is_some_and(|resolving| Arc::ptr_eq(resolving, &done.work)) {
             return;

@@ -1,5 +1,5 @@
-//! What the log says of a group. Every change of it is a record that is applied, so a coordinator that reads the log
-//! finds the group as the last one left it.
+//! The persistent state of a consumer-protocol group. It changes only by applying records, so replaying the
+//! log restores it exactly.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,24 +16,24 @@ use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, TOPIC_BYTES, protocol_
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The group's epoch; nothing if the log has no such group.
+    /// The group epoch, or `None` if the log has no such group.
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    /// In boxes: a tree begins with room for eleven, and many groups have one or two.
+    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     /// Member ids by instance id.
     pub(super) static_members: HashMap<String, Arc<str>>,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
     regexes: BTreeMap<Arc<str>, ResolvedRegex>,
-    /// What members want to read, and how many want just that.
+    /// The distinct subscriptions, with the number of members that use each.
     subscriptions: BTreeMap<Arc<Subscription>, usize>,
-    /// How many members have each partition: one, unless the log was written by others.
+    /// The number of owners of each partition. It is 1 unless another implementation wrote the log.
     holders: HashMap<(Uuid, i32), usize>,
     /// Whether the log has a record that only Kafka 4.0 reads.
     has_partition_metadata: bool,
 }
 
-/// A member as its records tell.
+/// The persistent state of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(super) metadata: MemberMetadata,
@@ -57,7 +57,7 @@ impl State {
             + self.holders.len() * ASSIGNED_BYTES
     }
 
-    /// Takes over a record.
+    /// Applies a record.
     pub(crate) fn apply(&mut self, record: ConsumerRecord) {
         match record {
             ConsumerRecord::Epoch(epoch) => self.epoch = epoch,
@@ -106,7 +106,7 @@ impl State {
     }
 
     fn set_current(&mut self, id: Arc<str>, current: Option<CurrentAssignment>) {
-        // Compaction may have left a newer record of what the member says about itself: that one comes later.
+        // After compaction, the member's metadata record may come after its assignment record.
         if current.is_some() && !self.members.contains_key(&id) {
             self.set_metadata(id.clone(), MemberMetadata::default());
         }
@@ -134,7 +134,7 @@ impl State {
         self.forget_past_members();
     }
 
-    /// What has had members in it once would keep memory for them after the last one.
+    /// Frees the capacity that the collections retain after the last member has left.
     fn forget_past_members(&mut self) {
         if !self.members.is_empty() {
             return;
@@ -149,27 +149,27 @@ impl State {
         }
     }
 
-    /// Whether the log has nothing of such a group.
+    /// Returns whether the log has no state for this group.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none() && self.members.is_empty()
     }
 
-    /// The group's epoch, 0 for one that is new.
+    /// Returns the group epoch, which is 0 for a new group.
     pub(super) fn epoch(&self) -> i32 {
         self.epoch.map_or(0, |epoch| epoch.epoch)
     }
 
-    /// The epoch of the targets, 0 if there are none.
+    /// Returns the target assignment epoch, or 0 if there is no target assignment.
     pub(super) fn target_epoch(&self) -> i32 {
         self.target_epoch.map_or(0, |epoch| epoch.epoch)
     }
 
-    /// What a member is to have.
+    /// Returns a member's target assignment.
     pub(super) fn target(&self, id: &str) -> Arc<Partitions> {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// Whether a member's target names a topic.
+    /// Returns whether a member's target includes the topic.
     pub(super) fn has_target_in(&self, id: &str, topic_id: Uuid) -> bool {
         self.targets.get(id).is_some_and(|target| target.contains_key(&topic_id))
     }
@@ -178,12 +178,12 @@ impl State {
         self.holders.contains_key(&(topic_id, partition))
     }
 
-    /// What members want to read, each once.
+    /// Returns the distinct subscriptions.
     pub(super) fn subscriptions(&self) -> impl Iterator<Item = &Arc<Subscription>> {
         self.subscriptions.keys()
     }
 
-    /// Whether a subscription names a topic, or its regular expression matches it.
+    /// Returns whether a subscription includes `topic` by name or regular expression.
     pub(super) fn wants(&self, subscription: &Subscription, topic: &str) -> bool {
         subscription.topics.contains(topic)
             || self.resolved(subscription).is_some_and(|resolved| resolved.topics.contains(topic))
@@ -193,7 +193,7 @@ impl State {
         self.regexes.get(subscription.regex.as_deref()?)
     }
 
-    /// The topics of a subscription that exist, by id.
+    /// Returns the existing topics of a subscription, sorted by id.
     pub(super) fn topics_of(&self, subscription: &Subscription, topics: &dyn Topics) -> Vec<Topic> {
         let matching = self.resolved(subscription).map(|resolved| &resolved.topics);
         let names: BTreeSet<&String> =
@@ -203,7 +203,8 @@ impl State {
         found
     }
 
-    /// Changes when a topic that members want comes, goes, or gets more partitions. 0 for no topics.
+    /// Returns a hash that changes when a subscribed topic is created, deleted or expanded. It is 0 for no
+    /// topics.
     pub(super) fn metadata_hash(&self, topics: &dyn Topics) -> i64 {
         hash_topics(
             self.subscriptions().flat_map(|subscription| self.topics_of(subscription, topics)).collect(),
@@ -218,33 +219,33 @@ impl State {
         self.regexes.get(regex)
     }
 
-    /// Regular expressions that members subscribe to.
+    /// Returns the regular expressions that members subscribe to.
     pub(super) fn wanted_regexes(&self) -> BTreeSet<&str> {
         self.subscriptions().filter_map(|subscription| subscription.regex.as_deref()).collect()
     }
 
-    /// Regular expressions that no member subscribes to any more.
+    /// Returns the resolved regular expressions that no member subscribes to anymore.
     pub(super) fn unwanted_regexes(&self) -> Vec<Arc<str>> {
         let wanted = self.wanted_regexes();
         self.regexes.keys().filter(|regex| !wanted.contains(&***regex)).cloned().collect()
     }
 
-    /// The assignor that most members prefer; the default where none says.
+    /// Returns the assignor that most members prefer, or the default if none has a preference.
     pub(super) fn assignor(&self, known: &[Assignor]) -> Assignor {
         let votes = |assignor: &Assignor| {
             let choices = self.members.values().filter_map(|member| member.metadata.assignor.as_deref());
             choices.filter(|choice| *choice == assignor.name()).count()
         };
-        // max_by_key takes the last of equals, and the first is the default.
+        // `max_by_key` returns the last maximum, so iterate in reverse to let the default win ties.
         known.iter().rev().copied().max_by_key(votes).unwrap_or(Assignor::ALL[0])
     }
 
-    /// The record that takes back what Kafka 4.0 wrote, if there is any.
+    /// Returns a tombstone for Kafka 4.0's partition metadata record, if the log has that record.
     pub(super) fn partition_metadata_tombstone(&self) -> Option<ConsumerRecord> {
         self.has_partition_metadata.then_some(ConsumerRecord::PartitionMetadata { is_gone: true })
     }
 
-    /// Takes everything back that the log says.
+    /// Returns tombstones for all of the group's records.
     pub(super) fn tombstones(&self) -> Vec<ConsumerRecord> {
         let mut records: Vec<ConsumerRecord> =
             self.members.keys().map(|id| ConsumerRecord::Current(id.clone(), None)).collect();
@@ -258,7 +259,7 @@ impl State {
     }
 }
 
-/// Every partition that a member has, or has not confirmed to have given up.
+/// Returns a member's assigned partitions and those pending revocation.
 fn held(current: &CurrentAssignment) -> impl Iterator<Item = (Uuid, i32)> {
     let list = |topics: &HeldPartitions| -> Vec<(Uuid, i32)> {
         topics.iter().flat_map(|(id, partitions)| partitions.keys().map(|index| (*id, *index))).collect()

@@ -7,27 +7,27 @@ use ::regex::{Regex, RegexBuilder};
 use super::requests::Refusal;
 use crate::groups::Error;
 
-/// A regular expression for names of topics, or an empty text for none. It has been looked at, and is one.
+/// A validated regular expression for topic names. An empty string means none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRegex(String);
 
-/// A member that may not see every topic.
+/// An authorization filter for a member that may not see every topic.
 pub trait Viewer: Debug + Send + Sync {
-    /// Takes those out that it may not see. That may take long.
+    /// Removes the topics that the member may not see. This can be slow.
     fn keep_visible(&self, topics: &mut BTreeSet<String>);
 }
 
-/// A regular expression, and the member that looks for what it matches; none for one that may see every topic.
+/// A regular expression to resolve, with the authorization filter. `None` allows all topics.
 pub(super) type Wanted = (Arc<str>, Option<Arc<dyn Viewer>>);
 
-/// What one compiled expression may take, in bytes.
+/// Maximum size of a compiled expression, in bytes.
 const MAX_SIZE: usize = 1024 * 1024;
 
 impl TopicRegex {
-    /// Takes what a client subscribes to.
+    /// Validates a client's regular expression.
     ///
     /// # Errors
-    /// It is no regular expression.
+    /// The expression is invalid.
     pub fn new(text: &str) -> Result<Self, Refusal> {
         if !text.is_empty() {
             compile(text).map_err(|message| Refusal::new(Error::InvalidRegularExpression, message))?;
@@ -35,33 +35,33 @@ impl TopicRegex {
         Ok(Self(text.to_owned()))
     }
 
-    /// The text, unless it is empty.
+    /// Returns the expression, or `None` if it is empty.
     pub(super) fn into_text(self) -> Option<String> {
         Some(self.0).filter(|text| !text.is_empty())
     }
 }
 
-/// Tells the names that match as a whole.
+/// Returns a predicate that tests whether a whole name matches `text`.
 ///
 /// # Errors
-/// Why it is no regular expression.
+/// Returns the reason if the expression is invalid.
 pub fn name_filter(text: &str) -> Result<impl Fn(&str) -> bool + use<>, String> {
     let regex = compile(text)?;
     Ok(move |name: &str| regex.is_match(name))
 }
 
-/// Matches whole names, in time that grows with their length alone.
+/// Compiles an expression that matches whole names in linear time.
 pub(super) fn compile(text: &str) -> Result<Regex, String> {
     let whole = format!(r"\A(?:{})\z", without_quotes(text));
     let explain = |error: ::regex::Error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("{text} is no regular expression: {reason}")
+        format!("{text} is not a valid regular expression: {reason}")
     };
     RegexBuilder::new(&whole).size_limit(MAX_SIZE).build().map_err(explain)
 }
 
-/// What stands between `\Q` and `\E` is meant as it is written. Java's clients quote names so.
+/// Escapes the literal text between `\Q` and `\E`, which Java clients use to quote names.
 fn without_quotes(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
@@ -108,7 +108,7 @@ mod tests {
     fn what_is_none_is_refused_with_the_reason() {
         assert!(TopicRegex::new("").is_ok());
         let refusal = TopicRegex::new("orders-(").unwrap_err();
-        assert_eq!(refusal.message, "orders-( is no regular expression: unclosed group");
+        assert_eq!(refusal.message, "orders-( is not a valid regular expression: unclosed group");
         assert!(TopicRegex::new(r"(a)\1").is_err(), "no back references");
         assert!(TopicRegex::new("(((a{100}){100}){100}){100}").is_err(), "too large");
     }

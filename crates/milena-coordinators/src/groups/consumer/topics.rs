@@ -3,12 +3,12 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// The topics of the cluster at one moment.
+/// A snapshot of the cluster's topics.
 pub trait Topics: Debug + Send + Sync {
-    /// The topic of that name.
+    /// Returns the topic with the given name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
-    /// The name of the topic with that id.
+    /// Returns the name of the topic with the given id.
     fn name(&self, id: Uuid) -> Option<Arc<str>>;
 
     /// Calls `each` with the name of every topic.
@@ -20,25 +20,25 @@ pub trait Topics: Debug + Send + Sync {
 pub struct Topic {
     /// The topic's id.
     pub id: Uuid,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
 }
 
-/// The topics as a coordinator knows them.
+/// The coordinator's current topic snapshot.
 #[derive(Debug, Clone)]
 pub(crate) struct KnownTopics {
     pub(crate) topics: Arc<dyn Topics>,
-    /// Which picture of the cluster they are from.
+    /// Identifies the metadata image that the topics come from.
     pub(crate) picture: usize,
-    /// Rises with each picture.
+    /// Incremented for each new metadata image.
     pub(crate) version: u64,
 }
 
-/// Changes when a topic comes, goes, or gets more partitions. 0 for no topics.
+/// Returns a hash that changes when a topic is created, deleted or expanded. It is 0 for no topics.
 pub(crate) fn hash_topics(mut found: Vec<Topic>) -> i64 {
     found.sort_unstable();
     found.dedup();
-    // FNV-1a: the same in every release, for the log keeps it.
+    // FNV-1a. The hash is persisted, so it must be the same in every release.
     let bytes = found
         .iter()
         .flat_map(|topic| topic.id.into_bytes().into_iter().chain(topic.partitions.to_be_bytes()));

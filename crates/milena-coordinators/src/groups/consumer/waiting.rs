@@ -1,4 +1,4 @@
-//! Requests that wait for targets, and their answers.
+//! Requests that wait for the target assignment, and their responses.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use crate::groups::classic::{Context, JoinResponse};
 use crate::groups::effects::Response;
 use crate::groups::log::{ConsumerRecord, HeldPartitions, MemberState, Partitions};
 
-/// How long a request waits for an assignor at most. Others that its client sends wait behind it.
+/// Maximum time that a request waits for the assignor. It blocks the client's later requests meanwhile.
 pub(super) const MAX_WAIT_MS: i64 = 1_000;
 
-/// How soon a member asks again that waits for partitions of others.
+/// The shortened heartbeat interval for a member that waits for partitions.
 const SOON_MS: i32 = 500;
 
-/// A request whose member is known, and what it needs for its answer.
+/// An accepted request, with the data needed to build its response.
 #[derive(Debug)]
 pub(super) struct Waiting<R> {
     pub(super) id: Arc<str>,
-    /// What the member says that it has.
+    /// The partitions that the member reports as owned.
     pub(super) owned: Option<Partitions>,
-    /// Whether the member has just subscribed to something else.
+    /// Whether this request changed the subscription.
     pub(super) subscription_changed: bool,
     pub(super) answer: Answer,
     pub(super) token: R,
@@ -31,9 +31,9 @@ pub(super) struct Waiting<R> {
 
 #[derive(Debug)]
 pub(super) enum Answer {
-    /// To ConsumerGroupHeartbeat. The assignment is left out if the member knows it.
+    /// ConsumerGroupHeartbeat. The assignment is omitted if it equals `known`.
     Heartbeat { known: Option<HeldPartitions> },
-    /// To JoinGroup.
+    /// JoinGroup.
     Join,
 }
 
@@ -48,7 +48,7 @@ impl<R> Waiting<R> {
 }
 
 impl<R> Group<R> {
-    /// Answers a request as soon as the targets are those of the group's epoch.
+    /// Responds now, or parks the request until the target assignment catches up with the group epoch.
     pub(super) fn answer_with_targets(
         &mut self,
         waiting: Waiting<R>,
@@ -72,7 +72,7 @@ impl<R> Group<R> {
         self.assigning.is_some() || regex.is_some_and(|regex| !self.state.is_resolved(regex))
     }
 
-    /// Answers those that need not wait any longer.
+    /// Responds to pending requests that are ready or have timed out.
     pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
         for (deadline_ms, waiting) in std::mem::take(&mut self.waiting) {
             if deadline_ms > cx.now_ms && self.must_wait(&waiting.id) {
@@ -111,21 +111,23 @@ impl<R> Group<R> {
         let usual_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
         let mut interval_ms = usual_ms;
         if member.current.state == MemberState::UnreleasedPartitions || self.is_spare(id) {
-            // Others are about to give up what it is to have.
+            // Other members are about to release its partitions.
             interval_ms = interval_ms.min(SOON_MS);
         }
         if self.assigning.is_none() && self.state.epoch() > self.state.target_epoch() {
-            // It hears of its share as soon as there is one.
+            // Have the member return as soon as the next assignment is due.
             let left_ms = self.share_out_due_ms(cx).saturating_sub(cx.now_ms).max(i64::from(SOON_MS));
             interval_ms = interval_ms.min(i32::try_from(left_ms).unwrap_or(i32::MAX));
         }
         let is_news = known.map_or(!assigned.is_empty(), |known| known != assigned);
         if is_news {
-            // It comes by itself when it has acted on this. Were it told the next step before that, its report of this one would be
-            // taken for having given up what it is only about to take.
+            // The member sends a heartbeat on its own after applying this assignment. If it got the next one
+            // before that, its report for this one would be mistaken for a revocation of partitions that it
+            // is only about to take.
             interval_ms = usual_ms;
         }
-        // librdkafka waits for an answer for one interval only, and then asks again as if nothing had been lost.
+        // librdkafka waits only one interval for a response, then sends the next heartbeat as if nothing had
+        // been lost.
         if self.hurried.remove(id) && is_news {
             self.unconfirmed.insert(id.clone());
         }
@@ -144,7 +146,7 @@ impl<R> Group<R> {
         })
     }
 
-    /// Lets a member take its next step.
+    /// Runs one reconciliation step for a member.
     fn reconcile(
         &mut self,
         id: &Arc<str>,
@@ -166,7 +168,7 @@ impl<R> Group<R> {
             subscription_changed,
         };
         let next = step.take(&member.current).map_err(|Fenced| {
-            Refusal::new(Error::FencedMemberEpoch, "the member has to give up all that it has and join again")
+            Refusal::new(Error::FencedMemberEpoch, "the member must abandon all its partitions and rejoin")
         })?;
         if let Some(next) = next {
             self.put(ConsumerRecord::Current(id.clone(), Some(next)), records);
@@ -176,7 +178,7 @@ impl<R> Group<R> {
     }
 }
 
-/// The partitions alone, without their epochs.
+/// Returns the partitions without their assignment epochs.
 pub(super) fn indexes(held: &HeldPartitions) -> Partitions {
     held.iter().map(|(topic_id, partitions)| (*topic_id, partitions.keys().copied().collect())).collect()
 }

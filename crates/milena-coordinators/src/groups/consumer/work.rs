@@ -1,4 +1,4 @@
-//! Work that takes long: it is done where no request waits for a lock, and comes back when it is done.
+//! Slow computations that the broker runs outside the coordinator's lock and reports back.
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use super::topics::KnownTopics;
 use crate::groups::log::{Partitions, ResolvedRegex};
 use crate::groups::streams;
 
-/// Something to do for a group, in any thread.
+/// A computation for a group, which can run on any thread.
 #[derive(Debug, Clone)]
 pub enum Work {
-    /// Share partitions out.
+    /// Compute the target assignment.
     Assign(Arc<Assigning>),
-    /// Look through the topics for those that match.
+    /// Resolve regular expressions to topics.
     Resolve(Arc<Resolving>),
     /// Assign the tasks of a Streams group.
     AssignTasks(Arc<streams::Assigning>),
 }
 
-/// A group whose partitions are to be shared out.
+/// The input of a partition assignment.
 #[derive(Debug)]
 pub struct Assigning {
     pub(super) group_id: Arc<str>,
@@ -37,25 +37,25 @@ pub struct Resolving {
     pub(super) timestamp_ms: i64,
 }
 
-/// What has come of it, for [`crate::groups::Coordinator::work_done`].
+/// The result of a [`Work`], for [`crate::groups::Coordinator::work_done`].
 #[derive(Debug)]
 pub enum WorkDone {
-    /// What each member is to have.
+    /// The target assignment of a consumer-protocol group.
     Assigned(Assigned),
-    /// Which topics match.
+    /// The resolved regular expressions.
     Resolved(Resolved),
-    /// What each member of a Streams group is to have.
+    /// The target assignment of a Streams group.
     TasksAssigned(streams::Assigned),
 }
 
-/// What each member is to have, in the order of the work.
+/// The target assignments, in the member order of the input.
 #[derive(Debug)]
 pub struct Assigned {
     pub(super) work: Arc<Assigning>,
     pub(super) targets: Vec<Partitions>,
 }
 
-/// Which topics match each regular expression.
+/// The topics that match each regular expression.
 #[derive(Debug)]
 pub struct Resolved {
     pub(super) work: Arc<Resolving>,
@@ -63,7 +63,7 @@ pub struct Resolved {
 }
 
 impl Work {
-    /// Does it.
+    /// Runs the computation.
     #[must_use]
     pub fn run(self) -> WorkDone {
         match self {
@@ -97,7 +97,7 @@ impl Resolving {
             timestamp_ms: self.timestamp_ms,
             ..ResolvedRegex::default()
         };
-        // What a log of others has and is none here matches nothing.
+        // An expression from another implementation's log may be invalid here. It then matches nothing.
         let mut found: Vec<_> =
             self.regexes.iter().map(|wanted| (wanted, compile(&wanted.0).ok(), resolved.clone())).collect();
         self.known.topics.for_each_name(&mut |name| {

@@ -1,4 +1,4 @@
-//! What goes away by itself: expired offsets, groups without any, offsets of deleted topics.
+//! Automatic deletion of expired offsets, empty groups without offsets, and offsets of deleted topics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::groups::classic::Context;
 use crate::groups::effects::{Completion, Event};
 
 impl<R> Coordinator<R> {
-    /// Takes back expired offsets, and groups that are empty and have no offsets left.
+    /// Deletes expired offsets, and empty groups that have no offsets left.
     pub(super) fn clean_up(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         let group_ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         let doubted_ms = self.doubted_ms;
@@ -20,7 +20,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Takes back what was committed to topics that no longer exist.
+    /// Deletes the committed offsets of deleted topics.
     pub fn topics_deleted(&mut self, topics: &[DeletedTopic], now_ms: i64, effects: &mut Effects<R>) {
         let mut undecided = self.undecided.of_topics(topics);
         let group_ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
@@ -49,7 +49,7 @@ impl<R> Slot<R> {
         self.take_back(expired, cx);
     }
 
-    /// `undecided`: those of their offsets whose transactions have not ended.
+    /// Deletes the group's offsets for `topics`. `undecided` lists those that belong to open transactions.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

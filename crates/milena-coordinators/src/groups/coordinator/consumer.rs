@@ -1,4 +1,4 @@
-//! The consumer protocol, and the way to it and back.
+//! Consumer-protocol requests, and migration from and to the classic protocol.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use crate::groups::log::Record;
 use crate::groups::{Effects, Error, Response, consumer};
 
 impl<R> Coordinator<R> {
-    /// Says which topics there are. Before that no group of the consumer protocol is served. `picture` tells one set of
-    /// topics from the last.
+    /// Updates the topic snapshot if `picture`, the identity of the metadata image, has changed.
+    /// Consumer-protocol groups are not served before the first call.
     pub fn see_topics(&mut self, picture: usize, topics: impl FnOnce() -> Arc<dyn Topics>) {
         if self.topics.as_ref().is_none_or(|known| known.picture != picture) {
             let version = self.topics.as_ref().map_or(1, |known| known.version.wrapping_add(1));
@@ -23,7 +23,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// ConsumerGroupHeartbeat. The answer is a [`Response::ConsumerHeartbeat`].
+    /// Handles ConsumerGroupHeartbeat. The response is a [`Response::ConsumerHeartbeat`].
     pub fn consumer_heartbeat(
         &mut self,
         request: HeartbeatRequest,
@@ -39,13 +39,13 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| slot.consumer_heartbeat(request, token, cx));
     }
 
-    /// Makes sure that there is a group, of either protocol.
+    /// Validates the request and creates the group unless a classic or consumer-protocol group exists.
     fn admit_consumer(&mut self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         request.check(&self.config)?;
         let texts = [&request.group_id, &request.member_id, &request.client_id, &request.client_host];
         let texts = texts.into_iter().chain(&request.instance_id).chain(&request.rack_id);
         if texts.chain(request.topics.iter().flatten()).any(|text| text.len() > MAX_STRING_BYTES) {
-            return Err(Refusal::new(Error::InvalidRequest, "a text is too long"));
+            return Err(Refusal::new(Error::InvalidRequest, "a string field is too long"));
         }
         if self.topics.is_none() {
             return Err(Error::CoordinatorLoadInProgress.into());
@@ -59,14 +59,14 @@ impl<R> Coordinator<R> {
             None => {}
         }
         if request.member_epoch != JOINING {
-            return Err(Refusal::new(Error::GroupIdNotFound, "there is no such group"));
+            return Err(Refusal::new(Error::GroupIdNotFound, "the group does not exist"));
         }
         self.check_memory(&request.group_id)?;
         Ok(self
             .add_group(&request.group_id, |id| Group::Consumer(consumer::Group::new(id, State::default())))?)
     }
 
-    /// Takes back what an [`Event::Work`] asked for.
+    /// Applies the result of an [`Event::Work`].
     pub fn work_done(&mut self, done: WorkDone, now_ms: i64, effects: &mut Effects<R>) {
         let group_id = done.group_id().clone();
         self.run(&group_id, now_ms, effects, |slot, cx| match (&mut slot.group, done) {
@@ -77,7 +77,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// ConsumerGroupDescribe, one group; nothing if there is none of that protocol.
+    /// Handles ConsumerGroupDescribe for one group. Returns `None` if there is no such consumer-protocol
+    /// group.
     #[must_use]
     pub fn describe_consumer(&self, group_id: &str) -> Option<Description> {
         match &self.groups.get(group_id)?.group {
@@ -97,7 +98,7 @@ impl<R> Slot<R> {
         }
     }
 
-    /// A classic group goes over to the consumer protocol with the first member that speaks it.
+    /// Upgrades a classic group when its first consumer-protocol member joins.
     fn become_consumer(
         &mut self,
         request: &HeartbeatRequest,
@@ -106,7 +107,7 @@ impl<R> Slot<R> {
         let Group::Classic(group) = &self.group else { return Ok(()) };
         let refuse = |message: &str| Err(Refusal::new(Error::GroupIdNotFound, message));
         let Some(known) = cx.topics.filter(|_| request.member_epoch == JOINING) else {
-            return refuse("the group is of the classic protocol");
+            return refuse("the group uses the classic protocol");
         };
         if group.state() == classic::State::Dead {
             return Err(Error::CoordinatorNotAvailable.into());
@@ -116,12 +117,10 @@ impl<R> Slot<R> {
         let mut next = consumer::Group::new(group_id.clone(), State::default());
         if !group.is_empty() {
             if !cx.config.consumer_migration.to_consumer {
-                return refuse(
-                    "group.consumer.migration.policy lets no classic group go over to this protocol",
-                );
+                return refuse("group.consumer.migration.policy does not allow upgrading a classic group");
             }
             let Some(handover) = group.hand_over() else {
-                return refuse("the group's members are no consumers");
+                return refuse("the group's members are not consumers");
             };
             if handover.members.len() >= cx.config.consumer_max_size {
                 return refuse("the classic group has more members than group.consumer.max.size allows");
@@ -138,7 +137,7 @@ impl<R> Slot<R> {
         Ok(())
     }
 
-    /// A group goes back to the classic protocol once no member speaks the other any more.
+    /// Downgrades the group to the classic protocol once no consumer-protocol member remains.
     pub(super) fn become_classic(&mut self, cx: &mut Context<'_, R>) {
         let Group::Consumer(group) = &mut self.group else { return };
         let may = cx.config.consumer_migration.to_classic && group.speaks_classic_alone(cx.config);
@@ -153,7 +152,8 @@ impl<R> Slot<R> {
         cx.out.write(group_id, records, Completion::None);
     }
 
-    /// A consumer of the classic protocol comes to a consumer or Streams group that has no members.
+    /// Replaces an empty consumer-protocol or Streams group with a classic group, so that a classic member
+    /// can join.
     pub(super) fn make_room_for_classic(&mut self, cx: &mut Context<'_, R>) {
         if matches!(self.group, Group::Consumer(_) | Group::Streams(_)) && self.group.is_deletable() {
             let group_id = self.group.group_id().clone();
@@ -164,12 +164,12 @@ impl<R> Slot<R> {
     }
 }
 
-/// Which groups go over to another protocol with their members (`group.consumer.migration.policy`).
+/// The allowed directions of online protocol migration (`group.consumer.migration.policy`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Migration {
-    /// From the classic protocol to the consumer protocol.
+    /// Whether classic groups may be upgraded to the consumer protocol.
     pub to_consumer: bool,
-    /// Back.
+    /// Whether consumer-protocol groups may be downgraded to the classic protocol.
     pub to_classic: bool,
 }
 
@@ -179,7 +179,7 @@ impl Migration {
     /// No group has members of both protocols.
     pub const NONE: Self = Self { to_consumer: false, to_classic: false };
 
-    /// The policy that Kafka calls so.
+    /// Parses Kafka's name for a policy.
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {

@@ -1,8 +1,8 @@
-//! Groups whose coordinator is in another cluster, the source of a mirror.
+//! Local copies of groups that a mirror's source coordinates.
 //!
-//! What the source tells a member that is connected here is in this log before the member hears it. So the group can go on
-//! here at any moment, also under another broker and without the source. A copy has no deadlines; the first request that is
-//! answered here makes an ordinary group of it.
+//! Every proxied response is committed to the local log before the member receives it. So this cluster can
+//! take over the group at any time, even on another broker and without the source. A copy has no deadlines.
+//! The first locally served request turns it into an ordinary group.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,68 +18,70 @@ use crate::groups::offsets::{CommitRequest, CommittedOffset};
 use crate::groups::{Effects, Error, Response};
 use crate::transactions::Producer;
 
-/// What makes a group a copy.
+/// The extra state of a group that is a copy.
 #[derive(Debug)]
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Members that are answered at the same time share one record.
+        /// Whether the generation is written. Members that get responses at the same time share one record.
         is_written: bool,
     },
     Consumer,
 }
 
-/// What the source has told a member.
+/// A response from the source to a member.
 #[derive(Debug)]
 pub enum Told {
-    /// It has joined a generation.
+    /// The member joined a generation.
     Joined(Box<(JoinRequest, JoinResponse)>),
-    /// It has its assignment.
+    /// The member received its assignment.
     Assigned {
-        /// The member.
+        /// The member id.
         member_id: String,
         /// The generation.
         generation_id: i32,
-        /// What the leader gave it.
+        /// The assignment from the leader.
         assignment: Bytes,
     },
-    /// Its heartbeat of the consumer protocol was answered.
+    /// A ConsumerGroupHeartbeat succeeded.
     Heartbeat(Box<(HeartbeatRequest, Heartbeat)>),
-    /// These are no members any more.
+    /// These members are no longer in the group.
     Gone(Vec<String>),
 }
 
 /// A member of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopiedMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// The client's id. The source only sees the mirror's.
+    /// The original client id. The source sees only the mirror's client id.
     pub client_id: String,
     /// The client's address.
     pub client_host: String,
 }
 
-/// An offset that is different at the source.
+/// A committed offset that differs at the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetChange {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The record that counted here before the source was asked. What has come since is newer, and stays.
+    /// The log offset of the local record at the time of the request to the source. A newer local commit is
+    /// kept.
     pub replaces: Option<i64>,
-    /// What the source has.
+    /// The source's value, or `None` if it has none.
     pub value: Option<OffsetValue>,
 }
 
 impl<R> Coordinator<R> {
-    /// Notes what the source has told a member. [`Self::write_copy`] follows before the member is answered.
+    /// Records a response from the source. Call [`Self::write_copy`] before passing the response to the
+    /// member.
     ///
     /// # Errors
-    /// The group is being deleted here, or there is no room for it.
+    /// The local group is being deleted, or the group limit is reached.
     pub fn copy_members(
         &mut self,
         group_id: &str,
@@ -92,7 +94,8 @@ impl<R> Coordinator<R> {
         Ok(())
     }
 
-    /// Has all that was noted of a group written. The answer is a [`Response::Copied`], once that is committed.
+    /// Writes the recorded changes of a copy. The response is a [`Response::Copied`], sent once they are
+    /// committed.
     pub fn write_copy(&mut self, group_id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
         if !self.groups.contains_key(group_id) {
             return effects.replies.push((token, Response::Copied(Ok(()))));
@@ -103,13 +106,13 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Whether the source coordinates a group that has members here.
+    /// Returns whether the source coordinates the group and it has local members.
     #[must_use]
     pub fn is_copy(&self, group_id: &str) -> bool {
         self.groups.get(group_id).is_some_and(|slot| slot.copied.is_some())
     }
 
-    /// The members of a group that are connected here while the source coordinates it.
+    /// Returns the locally connected members of a group that the source coordinates.
     #[must_use]
     pub fn copied_members(&self, group_id: &str) -> Vec<CopiedMember> {
         let member = |id: &str, instance_id: &Option<String>, client_id: &str, host: &str| CopiedMember {
@@ -132,12 +135,12 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Makes an ordinary group of a copy: its members have a whole session from now on.
+    /// Turns a copy into an ordinary group and gives its members a full session timeout.
     pub fn resume_copy(&mut self, group_id: &str, now_ms: i64, effects: &mut Effects<R>) {
         if self.groups.get(group_id).is_none_or(|slot| slot.copied.is_none()) {
             return;
         }
-        // Writes nothing: a coordinator that reads the copy from the log comes to the same.
+        // No write is needed, because a coordinator that loads the copy from the log reaches the same state.
         self.run(group_id, now_ms, effects, |slot, cx| match slot.copied.take().as_deref() {
             Some(Copied::Classic { generation, .. }) => {
                 slot.group = Group::Classic(generation.resume(slot.group.group_id().clone(), cx));
@@ -150,10 +153,10 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Whether the group, or its copy, would take these offsets.
+    /// Checks whether the group or its copy would accept this commit.
     ///
     /// # Errors
-    /// The client is no member of the newest generation.
+    /// The client is not a member of the newest generation.
     pub fn validate_commit(&self, request: &CommitRequest, in_transaction: bool) -> Result<(), Error> {
         match self.groups.get(request.group_id.as_str()) {
             Some(slot) => slot.group.validate_commit(request, in_transaction),
@@ -162,7 +165,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Keeps offsets that the source has taken. The answer is a [`Response::Commit`].
+    /// Stores offsets that the source has accepted. The response is a [`Response::Commit`].
     pub fn copy_commit(
         &mut self,
         request: CommitRequest,
@@ -182,12 +185,12 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// All offsets of a group.
+    /// Returns all committed offsets of a group.
     pub fn committed(&self, group_id: &str) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
         self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter())
     }
 
-    /// Whether offsets of a group are being written, or are part of a transaction that has not ended.
+    /// Returns whether any of the group's offsets are being written or belong to an open transaction.
     #[must_use]
     pub fn has_undecided_offsets(&self, group_id: &str) -> bool {
         self.groups.get(group_id).is_some_and(|slot| slot.offsets.has_undecided())
@@ -202,8 +205,9 @@ impl<R> Coordinator<R> {
         places
     }
 
-    /// Takes over offsets of the source. An empty group goes with its last one. The answer is a [`Response::Copied`], with
-    /// UNSTABLE_OFFSET_COMMIT where some were left out for a newer commit.
+    /// Applies the source's offsets, and deletes an empty group with its last offset. The response is a
+    /// [`Response::Copied`], with UNSTABLE_OFFSET_COMMIT if a newer local commit caused a change to be
+    /// skipped.
     pub fn copy_offsets(
         &mut self,
         group_id: &str,
@@ -219,7 +223,7 @@ impl<R> Coordinator<R> {
     }
 
     fn admit_copy(&mut self, group_id: &str, now_ms: i64) -> Result<(), Error> {
-        // A share group is this cluster's own: nothing of the source replaces it.
+        // Share groups are local to this cluster, so the source never overwrites one.
         if self.groups.get(group_id).is_some_and(|slot| matches!(slot.group, Group::Share(_))) {
             return Err(Error::GroupIdNotFound);
         }
@@ -234,7 +238,7 @@ impl<R> Coordinator<R> {
 impl<R> Slot<R> {
     fn copy_members(&mut self, told: Told, cx: &mut Context<'_, R>) {
         match told {
-            // Of a group with members of both protocols those of the consumer protocol are kept.
+            // For a group with members of both protocols, only the consumer-protocol members are copied.
             Told::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
             Told::Joined(joined) => {
                 if self.copied.is_none() {
@@ -273,7 +277,7 @@ impl<R> Slot<R> {
         }
     }
 
-    /// What was coordinated here before goes: its members are unknown at the source, and join there.
+    /// Replaces the locally coordinated group. Its members are unknown at the source and must join there.
     fn begin_copy(&mut self, group: Group<R>, cx: &mut Context<'_, R>) {
         let mut last = std::mem::replace(&mut self.group, group);
         if !last.is_unused() {

@@ -1,4 +1,4 @@
-//! A group of any kind.
+//! Dispatch over the group types.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::groups::log::Record;
 use crate::groups::offsets::{CommitRequest, ExpiryBase};
 use crate::groups::{Error, Response, consumer, share, streams};
 
-/// One group.
+/// A group of any type.
 #[derive(Debug)]
 pub(super) enum Group<R> {
     Classic(classic::Group<R>),
@@ -16,7 +16,7 @@ pub(super) enum Group<R> {
     Streams(Box<streams::Group<R>>),
 }
 
-/// Asks the group that there is: all kinds have a method of that name.
+/// Calls the method of the same name on whichever group type is present.
 macro_rules! either {
     ($group:expr, $name:ident($($argument:expr),*)) => {
         match $group {
@@ -29,7 +29,7 @@ macro_rules! either {
 }
 
 impl<R> Group<R> {
-    /// Kafka's name of the group's type.
+    /// Returns Kafka's name for the group type.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Classic(_) => "classic",
@@ -91,7 +91,7 @@ impl<R> Group<R> {
         either!(self, unload(error, replies));
     }
 
-    /// The deletion begins: no one may join any more. Returns what takes the group out of the log.
+    /// Marks the group as being deleted, which rejects further joins. Returns its tombstones.
     pub(super) fn delete(&mut self, time_of_day_ms: i64) -> Vec<Record> {
         match self {
             Self::Classic(group) => {

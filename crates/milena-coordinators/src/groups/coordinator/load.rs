@@ -1,4 +1,4 @@
-//! Reading the log back.
+//! Loads a coordinator by replaying its log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ impl Replay {
         }
     }
 
-    /// The log has been read to its end: members have a whole session from now on to be heard of.
+    /// Builds the coordinator after the last record. Every member gets a full session timeout to reconnect.
     pub fn finish<R>(self, config: Arc<Config>, now_ms: i64, effects: &mut Effects<R>) -> Coordinator<R> {
         let mut coordinator = Coordinator::new(config, now_ms);
         for (group_id, loaded) in self.groups {

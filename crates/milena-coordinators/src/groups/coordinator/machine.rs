@@ -1,4 +1,4 @@
-//! What runs a coordinator runs this one, too.
+//! The [`Machine`] implementation of the group coordinator.
 
 use std::sync::Arc;
 

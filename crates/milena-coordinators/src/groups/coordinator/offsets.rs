@@ -14,7 +14,7 @@ use crate::groups::offsets::{
 use crate::groups::{Config, Effects, Error, Response};
 
 impl<R> Coordinator<R> {
-    /// OffsetCommit. The answer is a [`Response::Commit`], once the offsets are committed.
+    /// Handles OffsetCommit. The response is a [`Response::Commit`], sent once the records are committed.
     pub fn commit(&mut self, request: CommitRequest, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let admitted = self.check_version(&request).and_then(|()| self.admit_commit(&request, false, now_ms));
         if let Err(error) = admitted {
@@ -24,7 +24,8 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| slot.commit(request, token, cx));
     }
 
-    /// Before version 9 OffsetCommit knew generations alone.
+    /// Rejects OffsetCommit versions below 9 from members with epochs, because those versions support only
+    /// generations.
     fn check_version(&self, request: &CommitRequest) -> Result<(), Error> {
         match self.groups.get(request.group_id.as_str()).map(|slot| &slot.group) {
             Some(Group::Consumer(group))
@@ -41,7 +42,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Makes sure that there is a group, and that it takes the offsets.
+    /// Validates a commit, and creates the group for a client that is not a member.
     pub(super) fn admit_commit(
         &mut self,
         request: &CommitRequest,
@@ -62,10 +63,10 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Whether a client that says which member it is may fetch offsets, as members of the consumer protocol do.
+    /// Validates the member id and epoch that consumer-protocol and Streams members send in OffsetFetch.
     ///
     /// # Errors
-    /// It is no member, or not in this epoch.
+    /// The client is not a member, or its epoch is not current.
     pub fn validate_fetch(
         &self,
         group_id: &str,
@@ -79,7 +80,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// OffsetFetch for the partitions that are named. A group that does not exist has committed nothing.
+    /// Handles OffsetFetch for the given partitions. An unknown group has no committed offsets.
     #[must_use]
     pub fn fetch(&self, group_id: &str, topics: &[FetchTopic], require_stable: bool) -> Vec<FetchedTopic> {
         match self.groups.get(group_id) {
@@ -88,13 +89,14 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// OffsetFetch for all partitions that have an offset.
+    /// Handles OffsetFetch for all partitions that have an offset.
     #[must_use]
     pub fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<FetchedTopic> {
         self.groups.get(group_id).map(|slot| slot.offsets.fetch_all(require_stable)).unwrap_or_default()
     }
 
-    /// Topic, partition and offset of all that a group has committed, each with the time at which the group got there.
+    /// Returns the topic, partition and offset of each committed offset, and the time when it was first
+    /// committed.
     #[must_use]
     pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64)> {
         let offsets = self.groups.get(group_id).into_iter().flat_map(|slot| slot.offsets.iter());
@@ -103,11 +105,12 @@ impl<R> Coordinator<R> {
             .collect()
     }
 
-    /// Whether a group's offsets of a topic say what it has yet to do: members want the topic, or there are none who could say.
+    /// Returns whether the group's lag on `topic` is meaningful: members subscribe to it, or the group has no
+    /// members.
     #[must_use]
     pub fn may_read(&self, group_id: &str, topic: &str) -> bool {
         let group = self.groups.get(group_id).map(|slot| &slot.group);
-        // What the members of an empty group's first generation want is known when that begins.
+        // The subscriptions of a forming group are unknown until its first generation starts.
         let is_forming =
             |group: &Group<R>| matches!(group, Group::Classic(it) if it.state() == State::PreparingRebalance);
         group.is_some_and(|group| {
@@ -115,7 +118,7 @@ impl<R> Coordinator<R> {
         })
     }
 
-    /// OffsetDelete. The answer is a [`Response::DeleteOffsets`].
+    /// Handles OffsetDelete. The response is a [`Response::DeleteOffsets`].
     pub fn delete_offsets(
         &mut self,
         request: &DeleteOffsetsRequest,
@@ -203,7 +206,7 @@ fn answer_when_written<R>(
 
 fn check_metadata(metadata: Option<&str>, config: &Config) -> Result<(), Error> {
     let units = metadata.map_or(0, |text| text.encode_utf16().count());
-    // Its format counts its bytes in 16 bits.
+    // The record format uses a 16-bit length.
     let fits = metadata.is_none_or(|text| text.len() <= MAX_STRING_BYTES);
     if !fits || units > config.offset_metadata_max_bytes {
         Err(Error::OffsetMetadataTooLarge)
@@ -223,7 +226,7 @@ fn offset_value(partition: CommitPartition, time_of_day_ms: i64) -> OffsetValue 
     }
 }
 
-/// Records that take offsets back.
+/// Returns tombstones for the given offsets.
 pub(super) fn tombstones(group_id: &Arc<str>, offsets: Vec<(Arc<str>, i32)>) -> Vec<Record> {
     let tombstone = |(topic, partition)| Record::Offset {
         key: OffsetKey { group_id: group_id.clone(), topic, partition },

@@ -1,4 +1,4 @@
-//! Share groups. The messages of refusals are Kafka's.
+//! Share group requests. The error messages match Kafka's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::groups::share::{
 use crate::groups::{Effects, Error, Response, share};
 
 impl<R> Coordinator<R> {
-    /// ShareGroupHeartbeat. The answer is a [`Response::ShareHeartbeat`].
+    /// Handles ShareGroupHeartbeat. The response is a [`Response::ShareHeartbeat`].
     pub fn share_heartbeat(
         &mut self,
         request: HeartbeatRequest,
@@ -43,7 +43,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// ShareGroupDescribe, one group.
+    /// Handles ShareGroupDescribe for one group.
     ///
     /// # Errors
     /// There is no such share group.
@@ -52,14 +52,14 @@ impl<R> Coordinator<R> {
         self.share_group(group_id).map(share::Group::describe)
     }
 
-    /// The partitions for which a share group has a state; none if there is no such group.
+    /// Returns the partitions with initialized share state. The result is empty for an unknown group.
     #[must_use]
     pub fn share_partitions(&self, group_id: &str) -> Partitions {
         self.share_group(group_id).map(share::Group::initialized).unwrap_or_default()
     }
 
-    /// AlterShareGroupOffsets, for partitions that exist. It makes the group if there is none. The answer is a
-    /// [`Response::ShareOffsets`].
+    /// Handles AlterShareGroupOffsets for existing partitions, and creates the group if needed. The response
+    /// is a [`Response::ShareOffsets`].
     pub fn alter_share_offsets(
         &mut self,
         group_id: &str,
@@ -76,7 +76,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// DeleteShareGroupOffsets, for topics that exist. The answer is a [`Response::ShareOffsets`].
+    /// Handles DeleteShareGroupOffsets for existing topics. The response is a [`Response::ShareOffsets`].
     pub fn delete_share_offsets(
         &mut self,
         group_id: &str,
@@ -96,18 +96,18 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Takes back what a [`crate::groups::Event::AssignShares`] asked for.
+    /// Applies the result of a [`crate::groups::Event::AssignShares`].
     pub fn shares_assigned(&mut self, done: Assigned, now_ms: i64, effects: &mut Effects<R>) {
         let group_id = done.group_id().clone();
         self.run_share(&group_id, now_ms, effects, |group, cx| group.assigned(done, cx));
     }
 
-    /// The jobs that a [`crate::groups::Event::ShareJobsDue`] told of, each once.
+    /// Takes the jobs announced by [`crate::groups::Event::ShareJobsDue`]. Each job is returned once.
     pub fn take_share_jobs(&mut self) -> Vec<Arc<StateJob>> {
         std::mem::take(&mut self.share_jobs)
     }
 
-    /// A job is done, but for the partitions that have failed.
+    /// Reports that a job has finished. `failures` lists the partitions for which it failed.
     pub fn share_job_done(
         &mut self,
         job: &Arc<StateJob>,
@@ -133,7 +133,8 @@ impl<R> Coordinator<R> {
         Err(Refusal::new(Error::GroupIdNotFound, format!("Group {group_id} {what}.")))
     }
 
-    /// Makes the group if there is none of that id. No other kind of group ever becomes a share group.
+    /// Creates the share group if the id is unused. Groups of other types are never converted to share
+    /// groups.
     fn admit_share_group(&mut self, group_id: &str) -> Result<&share::Group<R>, Refusal> {
         check_group_id(group_id)?;
         if self.topics.is_none() {

@@ -1,4 +1,4 @@
-//! Streams groups, and the way to them from classic ones.
+//! Streams group requests, and conversion of classic groups to Streams groups.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::groups::streams::{Description, HeartbeatRequest, State};
 use crate::groups::{Effects, Error, Response, streams};
 
 impl<R> Coordinator<R> {
-    /// StreamsGroupHeartbeat. The answer is a [`Response::StreamsHeartbeat`].
+    /// Handles StreamsGroupHeartbeat. The response is a [`Response::StreamsHeartbeat`].
     pub fn streams_heartbeat(
         &mut self,
         request: HeartbeatRequest,
@@ -34,7 +34,7 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// Makes sure that there is a group, of any kind.
+    /// Validates the request and creates the group unless a group of any type exists.
     fn admit_streams(&mut self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         request.check()?;
         let group_id = request.group_id.as_str();
@@ -50,10 +50,10 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// StreamsGroupDescribe, one group.
+    /// Handles StreamsGroupDescribe for one group.
     ///
     /// # Errors
-    /// There is no such group, or it is of another kind.
+    /// The group does not exist or is not a Streams group.
     pub fn describe_streams(&self, group_id: &str) -> Result<Description, Refusal> {
         match self.groups.get(group_id).map(|slot| &slot.group) {
             Some(Group::Streams(group)) => Ok(group.describe()),
@@ -61,10 +61,11 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// StreamsGroupTopologyDescriptionUpdate. The description is kept in memory: the next coordinator asks for it again.
+    /// Handles StreamsGroupTopologyDescriptionUpdate. The description is kept only in memory, so the next
+    /// coordinator requests it again.
     ///
     /// # Errors
-    /// The client is no member of such a group, or runs another topology.
+    /// The client is not a member of this Streams group, or runs a different topology.
     pub fn keep_topology_description(
         &mut self,
         group_id: &str,
@@ -80,7 +81,7 @@ impl<R> Coordinator<R> {
 }
 
 impl<R> Slot<R> {
-    /// A classic group without members becomes a Streams group when a member of that joins. Its offsets stay.
+    /// Converts an empty classic group to a Streams group when a Streams member joins. The offsets are kept.
     fn become_streams(&mut self, request: &HeartbeatRequest, cx: &mut Context<'_, R>) -> Result<(), Refusal> {
         let Group::Classic(group) = &self.group else { return Ok(()) };
         if group.state() == classic::State::Dead {

@@ -1,4 +1,4 @@
-//! Offsets that are committed within a producer's transaction: they count once that is.
+//! Transactional offset commits, which take effect when the transaction commits.
 
 use super::Coordinator;
 use crate::Guard;
@@ -8,7 +8,7 @@ use crate::groups::{Effects, Error, Response};
 use crate::transactions::{Marker, Producer};
 
 impl<R> Coordinator<R> {
-    /// TxnOffsetCommit. The answer is a [`Response::Commit`], once the offsets are in the log.
+    /// Handles TxnOffsetCommit. The response is a [`Response::Commit`], sent once the offsets are in the log.
     pub fn commit_in_transaction(
         &mut self,
         request: CommitRequest,
@@ -19,7 +19,7 @@ impl<R> Coordinator<R> {
         effects: &mut Effects<R>,
     ) {
         if let Err(error) = self.admit_commit(&request, true, now_ms) {
-            // Before TxnOffsetCommit 6 producers know of generations alone.
+            // Producers do not understand STALE_MEMBER_EPOCH before TxnOffsetCommit v6.
             let is_unknown = error == Error::StaleMemberEpoch && !request.knows_group_id_not_found;
             let error = if is_unknown { Error::IllegalGeneration } else { error };
             return effects.replies.push((token, Response::Commit(Err(error))));
@@ -31,7 +31,8 @@ impl<R> Coordinator<R> {
         });
     }
 
-    /// A transaction has ended. The answer is a [`Response::EndTransaction`], once the marker is in the log.
+    /// Writes a transaction marker. The response is a [`Response::EndTransaction`], sent once the marker is
+    /// in the log.
     pub fn end_transaction(&mut self, marker: Marker, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let mut out = Outbox::default();
         out.writes.push_back(Submission {
@@ -43,10 +44,10 @@ impl<R> Coordinator<R> {
         self.submit(out, now_ms, effects);
     }
 
-    /// The offsets of a transaction count from now on, or never will.
+    /// Applies or discards the pending offsets of a transaction.
     pub(super) fn decide(&mut self, producer_id: i64, is_committed: bool) {
         for key in self.undecided.end_transaction(producer_id) {
-            // A group that was deleted has taken its offsets with it.
+            // The offsets of a deleted group were deleted with it.
             let Some(slot) = self.groups.get_mut(&key.group_id) else { continue };
             self.undecided.decide(producer_id, is_committed, &key, &mut slot.offsets);
             self.reschedule(&key.group_id);

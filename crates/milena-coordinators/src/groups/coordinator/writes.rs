@@ -1,4 +1,4 @@
-//! Writes under way, and what happens when they are committed.
+//! Pending writes and their completion.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::{Guard, InTransaction, Write, WriteId};
 struct PendingWrite<R> {
     group_id: Arc<str>,
     completion: Completion<R>,
-    /// Answers that rest on this write, too.
+    /// Other responses that wait for this write.
     held: Vec<(R, Response)>,
-    /// The offsets it commits or takes back, each with its place in the batch.
+    /// The offsets that the write commits or deletes, each with its index in the batch.
     offsets: Vec<(i64, OffsetKey, Option<OffsetValue>)>,
-    /// What it is in a transaction.
+    /// The write's role in a transaction.
     part: Option<Part>,
 }
 
@@ -27,7 +27,7 @@ struct PendingWrite<R> {
 pub(super) struct Writes<R> {
     next_id: u64,
     pending: BTreeMap<WriteId, PendingWrite<R>>,
-    /// When the requests that wait for a write give up, in order.
+    /// The deadlines of requests that wait for a write, in ascending order.
     deadlines: VecDeque<(i64, WriteId)>,
 }
 
@@ -42,8 +42,8 @@ impl<R> Writes<R> {
         self.deadlines.front().map_or(i64::MAX, |(deadline_ms, _)| *deadline_ms)
     }
 
-    /// Requests do not wait for ever for a log that cannot commit. The write may still succeed, and then
-    /// counts: only its answer is given up.
+    /// Fails requests whose write has not committed in time. The write may still commit later and then takes
+    /// effect.
     pub(super) fn time_out(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while let Some((deadline_ms, id)) = self.deadlines.front().copied() {
             if deadline_ms > now_ms {
@@ -73,7 +73,7 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // These requests wait in their group, which answers them.
+                // These requests are parked in their group, which fails them.
                 _ => {}
             }
         }
@@ -81,9 +81,9 @@ impl<R> Writes<R> {
 }
 
 impl<R> Coordinator<R> {
-    /// A write has been committed, with its first record at `base_offset`.
+    /// Reports that a write is committed, with its first record at `base_offset`.
     ///
-    /// Committed means below the high watermark: what is acknowledged must not be lost with a leader.
+    /// Committed means below the high watermark, so that acknowledged data survives the loss of the leader.
     pub fn written(&mut self, id: WriteId, base_offset: i64, now_ms: i64, effects: &mut Effects<R>) {
         let Some(write) = self.writes.pending.remove(&id) else { return };
         while self.writes.deadlines.front().is_some_and(|(_, id)| !self.writes.pending.contains_key(id)) {
@@ -114,7 +114,7 @@ impl<R> Coordinator<R> {
         self.reschedule(&group_id);
     }
 
-    /// Gives numbers to what groups want written, and hands everything on to the caller.
+    /// Assigns ids to the outbox's writes and moves everything into `effects`.
     pub(super) fn submit(&mut self, out: Outbox<R>, now_ms: i64, effects: &mut Effects<R>) {
         for submission in out.writes {
             let (records, transaction) = match submission.part {
@@ -143,7 +143,7 @@ impl<R> Coordinator<R> {
         effects.events.extend(out.events);
     }
 
-    /// Gives an answer once all that the group has written so far is committed.
+    /// Withholds a response until all of the group's writes so far are committed.
     fn hold(&mut self, group_id: &str, token: R, response: Response, now_ms: i64, effects: &mut Effects<R>) {
         let last = self.groups.get(group_id).and_then(|slot| slot.last_write);
         let Some((id, write)) = last.and_then(|id| Some((id, self.writes.pending.get_mut(&id)?))) else {

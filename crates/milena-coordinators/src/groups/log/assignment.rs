@@ -9,18 +9,18 @@ use super::codec::{
 /// Partitions by topic id.
 pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// Partitions by topic id, each with the epoch in which its member got it.
+/// Partitions by topic id, each with the epoch in which it was assigned to the member.
 pub type HeldPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// How far a member has come towards what it is to have.
+/// A member's reconciliation state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MemberState {
-    /// It has all that it is to have in its epoch.
+    /// The member has its full target assignment for its epoch.
     #[default]
     Stable,
-    /// It has to give partitions up first.
+    /// The member must revoke partitions first.
     UnrevokedPartitions,
-    /// Others have to give up partitions that it is to have.
+    /// The member waits for other members to release partitions.
     UnreleasedPartitions,
     /// Written by a version of Kafka that has more states.
     Unknown,
@@ -46,18 +46,18 @@ impl MemberState {
     }
 }
 
-/// What a member has, and in which epoch.
+/// A member's current assignment and epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CurrentAssignment {
-    /// The epoch that the member is in; -2 while a static member is away.
+    /// The member epoch. It is -2 while a static member has left temporarily.
     pub epoch: i32,
-    /// The epoch before: the answer that told of the new one may have been lost.
+    /// The previous member epoch, which the member still uses if it missed a response.
     pub previous_epoch: i32,
-    /// How far it has come.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it may consume.
+    /// The partitions that the member may consume.
     pub assigned: HeldPartitions,
-    /// What it has been asked to give up, and has not confirmed yet.
+    /// The partitions pending revocation.
     pub revoking: HeldPartitions,
 }
 
@@ -89,7 +89,7 @@ impl CurrentAssignment {
     }
 }
 
-/// A reader behind a value's version.
+/// Checks a value's version and returns a reader positioned after it.
 pub(super) fn versioned(bytes: &[u8], latest: i16) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
     match reader.i16()? {
@@ -112,7 +112,8 @@ fn put_held(out: &mut Vec<u8>, topics: &HeldPartitions) -> Result<(), EncodeErro
     Ok(())
 }
 
-/// Before Kafka 4.3 no partition had an epoch of its own: the member's counts.
+/// Reads assigned partitions. Records before Kafka 4.3 have no per-partition epochs, so the member epoch is
+/// used.
 fn read_held(reader: &mut Reader<'_>, member_epoch: i32) -> Result<HeldPartitions, DecodeError> {
     let mut topics = HeldPartitions::new();
     for _ in 0..reader.compact_list_length()? {
@@ -139,7 +140,7 @@ fn read_list(reader: &mut Reader<'_>) -> Result<Vec<i32>, DecodeError> {
     Ok(list)
 }
 
-/// What a member is to have.
+/// Encodes a member's target assignment.
 pub(super) fn encode_target(topics: &Partitions) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::with_capacity(64);
     put_i16(&mut out, VERSION);

@@ -1,11 +1,11 @@
 use milena_records::varint::{self, VarintError};
 use uuid::Uuid;
 
-/// A record that is not in Kafka's format.
+/// An error for a record that is not in Kafka's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The record ends inside a field, or a length is larger than what is left.
-    #[error("the record is cut short")]
+    /// The record ends inside a field, or a length exceeds the remaining bytes.
+    #[error("the record is truncated")]
     Truncated,
     /// A length is negative where the field cannot be null.
     #[error("a length is negative")]
@@ -13,20 +13,20 @@ pub enum DecodeError {
     /// A variable-length integer has more than 32 bits.
     #[error("a variable-length integer is too long")]
     Varint,
-    /// Text that is not UTF-8.
+    /// A string is not valid UTF-8.
     #[error("a string is not UTF-8")]
     Text,
-    /// The value's format is newer than any that is known.
-    #[error("version {0} of the value is unknown")]
+    /// The value has an unsupported format version.
+    #[error("unknown record value version {0}")]
     Version(i16),
 }
 
-/// A field is longer than its format can say.
+/// An error for a field that is too long for its record format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a field is longer than the record's format allows")]
 pub struct EncodeError;
 
-/// Reads the fields of a record. Nothing is reserved for a length before it is known to be there.
+/// Reads the fields of a record. It never allocates based on an unchecked length.
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
 }
@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The length of a compact field, which is written one higher so that 0 can stand for null.
+    /// Reads a compact length, which is stored as length + 1 so that 0 means null.
     pub(crate) fn compact_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let Some(length) = self.varint()?.checked_sub(1) else { return Ok(None) };
         usize::try_from(length).map(Some).map_err(|_| DecodeError::Varint)
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         self.compact_nullable_string()?.ok_or(DecodeError::NegativeLength)
     }
 
-    /// The length of a compact list that cannot be null. It is a claim: memory follows what is really there.
+    /// Reads the length of a non-null compact list. The value is untrusted, so do not preallocate from it.
     pub(crate) fn compact_list_length(&mut self) -> Result<usize, DecodeError> {
         self.compact_length()?.ok_or(DecodeError::NegativeLength)
     }
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    /// Walks over tagged fields (KIP-482), handing each to `field` with its tag.
+    /// Reads tagged fields (KIP-482) and calls `field` with each tag and value.
     pub(crate) fn tagged_fields(
         &mut self,
         mut field: impl FnMut(u32, &mut Reader<'a>) -> Result<(), DecodeError>,
@@ -149,7 +149,7 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
-/// The lowest seven bits.
+/// Returns the lowest 7 bits.
 fn low_bits(value: u32) -> u8 {
     let [.., low] = value.to_be_bytes();
     low & 0x7f
@@ -179,7 +179,7 @@ pub(crate) fn put_nullable_string(out: &mut Vec<u8>, text: Option<&str>) -> Resu
     }
 }
 
-/// The length of a compact field or list, one higher so that 0 can stand for null.
+/// Writes a compact length, which is stored as length + 1 so that 0 means null.
 pub(crate) fn put_compact_length(out: &mut Vec<u8>, length: usize) -> Result<(), EncodeError> {
     put_varint(out, u32::try_from(length).ok().and_then(|length| length.checked_add(1)).ok_or(EncodeError)?);
     Ok(())
@@ -205,7 +205,7 @@ pub(crate) fn put_compact_nullable_string(out: &mut Vec<u8>, text: Option<&str>)
     }
 }
 
-/// The tagged fields of a struct that has one at most (KIP-482).
+/// Writes a tagged-field section with at most one field (KIP-482).
 pub(crate) fn put_tagged_field(out: &mut Vec<u8>, field: Option<(u32, &[u8])>) -> Result<(), EncodeError> {
     let Some((tag, value)) = field else {
         put_varint(out, 0);

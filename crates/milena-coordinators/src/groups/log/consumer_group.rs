@@ -8,54 +8,54 @@ use super::codec::{
 };
 use super::consumer_member::MemberMetadata;
 
-/// What a record says of a group of the consumer protocol. Nothing in the place of a value is a tombstone.
+/// A record of a consumer-protocol group. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConsumerRecord {
-    /// The group is in this epoch.
+    /// The group epoch.
     Epoch(Option<GroupEpoch>),
-    /// Kafka 4.0 kept the partitions of the group's topics. What it wrote is taken back, and not read.
+    /// Partition metadata written by Kafka 4.0. It is never read, only deleted.
     PartitionMetadata {
         /// Whether this is a tombstone.
         is_gone: bool,
     },
-    /// A member says this about itself.
+    /// A member's metadata.
     Member(Arc<str>, Option<MemberMetadata>),
-    /// The members' targets are those of this epoch.
+    /// The target assignment epoch.
     TargetEpoch(Option<TargetEpoch>),
-    /// A member is to have these partitions.
+    /// A member's target assignment.
     Target(Arc<str>, Option<Partitions>),
-    /// A member has these partitions.
+    /// A member's current assignment.
     Current(Arc<str>, Option<CurrentAssignment>),
-    /// A regular expression that members subscribe to matches these topics.
+    /// The topics that match a subscribed regular expression.
     Regex(Arc<str>, Option<ResolvedRegex>),
 }
 
 /// The epoch of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupEpoch {
-    /// It rises whenever partitions have to be shared out anew.
+    /// The epoch, which is bumped whenever partitions must be reassigned.
     pub epoch: i32,
-    /// Tells whether the group's topics are still as they were; 0 for none.
+    /// A hash that detects changes to the subscribed topics. 0 for no topics.
     pub metadata_hash: i64,
 }
 
-/// The epoch of the targets.
+/// The epoch of a target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TargetEpoch {
-    /// The group's epoch that they were made for.
+    /// The group epoch for which the assignment was computed.
     pub epoch: i32,
-    /// When they were made, in milliseconds since the epoch; 0 if it is not known.
+    /// When it was computed, in milliseconds since the Unix epoch. 0 if unknown.
     pub timestamp_ms: i64,
 }
 
 /// The topics that a regular expression matches.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ResolvedRegex {
-    /// Their names.
+    /// The topic names.
     pub topics: BTreeSet<String>,
-    /// The version of the metadata that was looked through.
+    /// The metadata version that the expression was resolved against.
     pub version: i64,
-    /// When, in milliseconds since the epoch.
+    /// When it was resolved, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
 
@@ -90,7 +90,7 @@ impl ConsumerRecord {
         value.transpose()
     }
 
-    /// The group and the record, if the key is of this kind.
+    /// Decodes the group id and record, or returns `None` for another record type.
     pub(super) fn decode(
         key_version: i16,
         key: &mut Reader<'_>,
@@ -135,7 +135,7 @@ impl TargetEpoch {
     }
 }
 
-/// Both kinds of epoch have one number more, which is left out where it is 0.
+/// The tag of the extra `i64` in both epoch records. The field is omitted if it is 0.
 const NUMBER_TAG: u32 = 0;
 
 fn encode_epoch(epoch: i32, number: i64) -> Result<Vec<u8>, EncodeError> {

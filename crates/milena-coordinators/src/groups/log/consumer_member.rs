@@ -10,42 +10,42 @@ use super::codec::{
 };
 use crate::groups::classic::Protocol;
 
-/// What a member wants to read. Members of a group that want the same share one.
+/// A member's subscription. Members with equal subscriptions share one instance.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Subscription {
     /// Topics by name.
     pub topics: BTreeSet<String>,
-    /// Topics whose whole name matches.
+    /// A regular expression that must match the whole topic name.
     pub regex: Option<String>,
 }
 
-/// What a member of the consumer protocol says about itself.
+/// The metadata of a member of a consumer-protocol group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberMetadata {
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// Where it runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
     /// The client's id.
     pub client_id: String,
     /// The client's address, as Kafka prints it.
     pub client_host: String,
-    /// What it wants to read.
+    /// The member's subscription.
     pub subscription: Arc<Subscription>,
-    /// How long it may take to give partitions up, in milliseconds; -1 where it never said so.
+    /// Time allowed for revoking partitions, in milliseconds. -1 if the member never sent it.
     pub rebalance_timeout_ms: i32,
-    /// The assignor that it prefers.
+    /// The preferred assignor.
     pub assignor: Option<String>,
-    /// For a member that speaks the classic protocol still.
+    /// Set if the member still uses the classic protocol.
     pub classic: Option<ClassicMember>,
 }
 
-/// What a member of the classic protocol joined with.
+/// The JoinGroup parameters of a classic member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// In milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// In order of preference.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<Protocol>,
 }
 
@@ -64,7 +64,7 @@ impl MemberMetadata {
         for topic in &self.subscription.topics {
             put_compact_string(&mut out, topic)?;
         }
-        // Kafka writes an empty text where there is none.
+        // Kafka writes an empty string if there is no regular expression.
         put_compact_string(&mut out, self.subscription.regex.as_deref().unwrap_or_default())?;
         put_i32(&mut out, self.rebalance_timeout_ms);
         put_compact_nullable_string(&mut out, self.assignor.as_deref())?;
@@ -108,7 +108,7 @@ impl MemberMetadata {
 }
 
 impl ClassicMember {
-    /// A struct that may be null begins with 1, or is -1 alone.
+    /// Encodes a nullable struct, which starts with 1 if present and is a single -1 if null.
     fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = vec![1];
         put_i32(&mut out, self.session_timeout_ms);

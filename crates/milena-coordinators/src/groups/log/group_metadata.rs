@@ -7,7 +7,7 @@ use super::codec::{
 /// A generation of a classic group. Without members, the group is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupValue {
-    /// `consumer`, `connect` or another; empty for a group that nobody has joined.
+    /// The protocol type, such as `consumer` or `connect`. Empty if no member has ever joined.
     pub protocol_type: String,
     /// The generation.
     pub generation: i32,
@@ -32,21 +32,21 @@ pub struct MemberValue {
     pub client_id: String,
     /// The client's address, as Kafka prints it.
     pub client_host: String,
-    /// In milliseconds; -1 where an old format does not have it.
+    /// The rebalance timeout, in milliseconds. -1 in old formats.
     pub rebalance_timeout_ms: i32,
-    /// In milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// What the member told about itself under the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub subscription: Bytes,
-    /// What the leader assigned to it.
+    /// The assignment from the leader.
     pub assignment: Bytes,
 }
 
-/// What Kafka 4.3 writes.
+/// The version that is written, as in Kafka 4.3.
 const WRITTEN: i16 = 3;
 const LATEST: i16 = 4;
 
-/// The least that a member takes in any version: in version 4, seven empty fields and two timeouts.
+/// Minimum encoded size of a member in any version: 7 empty fields and 2 timeouts in version 4.
 const MIN_MEMBER_BYTES: usize = 15;
 
 impl GroupValue {
@@ -84,7 +84,7 @@ impl GroupValue {
         let leader = fields.nullable_string()?;
         let current_state_timestamp_ms = if fields.version >= 2 { fields.reader.i64()? } else { -1 };
         let count = fields.array_length()?;
-        // The count is a claim: memory follows what is really there.
+        // The count is untrusted, so bound the allocation by the input size.
         let mut members = Vec::with_capacity(count.min(bytes.len() / MIN_MEMBER_BYTES));
         for _ in 0..count {
             members.push(MemberValue::decode(&mut fields)?);

@@ -6,10 +6,10 @@ use super::codec::{
     DecodeError, EncodeError, Reader, put_compact_string, put_i16, put_i32, put_i64, put_string, put_varint,
 };
 
-/// Whose offset a record is about.
+/// The key of a committed offset.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct OffsetKey {
-    /// The group.
+    /// The group id.
     pub group_id: Arc<str>,
     /// The topic's name.
     pub topic: Arc<str>,
@@ -39,26 +39,26 @@ impl OffsetKey {
 pub struct OffsetValue {
     /// The next offset that the group will consume.
     pub offset: i64,
-    /// The leader epoch of the last consumed record (KIP-320), -1 if the client did not say.
+    /// The leader epoch of the last consumed record (KIP-320), or -1 if the client sent none.
     pub leader_epoch: i32,
-    /// What the client wrote beside the offset.
+    /// The client's metadata string.
     pub metadata: String,
     /// When it was committed, in milliseconds since the epoch.
     pub commit_timestamp_ms: i64,
-    /// When it expires, if the client chose a retention of its own (OffsetCommit 2 to 4).
+    /// The expiry time, if the client set its own retention (OffsetCommit v2 to v4).
     pub expire_timestamp_ms: Option<i64>,
     /// The topic's id, if it was known (KIP-848, OffsetCommit 10).
     pub topic_id: Option<Uuid>,
 }
 
-/// The only version with an expiry of its own; it has neither leader epoch nor topic id.
+/// The only version with an expiry timestamp. It has no leader epoch or topic id.
 const WITH_EXPIRY: i16 = 1;
 const LATEST: i16 = 4;
 const TOPIC_ID_TAG: u32 = 0;
 const TOPIC_ID_BYTES: u32 = 16;
 
 impl OffsetValue {
-    /// Version 4, or version 1 for an offset with an expiry of its own, as Kafka 4.3 chooses.
+    /// Encodes version 4, or version 1 if the offset has an expiry timestamp, as Kafka 4.3 does.
     pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
         let mut out = Vec::with_capacity(48);
         if let Some(expire_timestamp_ms) = self.expire_timestamp_ms {

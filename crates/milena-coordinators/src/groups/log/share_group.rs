@@ -12,55 +12,55 @@ use super::codec::{
 };
 use super::consumer_group::{GroupEpoch, TargetEpoch};
 
-/// What a record says of a share group. Nothing in the place of a value is a tombstone.
+/// A record of a share group. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareRecord {
-    /// The group is in this epoch.
+    /// The group epoch.
     Epoch(Option<GroupEpoch>),
-    /// A member says this about itself.
+    /// A member's metadata.
     Member(Arc<str>, Option<ShareMember>),
-    /// The members' targets are those of this epoch.
+    /// The target assignment epoch.
     TargetEpoch(Option<TargetEpoch>),
-    /// A member is to have these partitions.
+    /// A member's target assignment.
     Target(Arc<str>, Option<Partitions>),
-    /// A member has these partitions.
+    /// A member's current assignment.
     Current(Arc<str>, Option<ShareAssignment>),
-    /// These partitions have a state in `__share_group_state`.
+    /// The partitions that have state in `__share_group_state`.
     StatePartitions(Option<StatePartitions>),
 }
 
-/// What a member of a share group says about itself.
+/// The metadata of a share group member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShareMember {
-    /// Where it runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
     /// The client's id.
     pub client_id: String,
     /// The client's address, as Kafka prints it.
     pub client_host: String,
-    /// The topics that it subscribes to. Members of a group that want the same share one set.
+    /// The subscribed topics. Members with equal subscriptions share one set.
     pub topics: Arc<BTreeSet<String>>,
 }
 
-/// What a member of a share group has, and in which epoch.
+/// The current assignment and epoch of a share group member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShareAssignment {
-    /// The epoch that the member is in.
+    /// The member epoch.
     pub epoch: i32,
-    /// The epoch before: the answer that told of the new one may have been lost.
+    /// The previous member epoch, which the member still uses if it missed a response.
     pub previous_epoch: i32,
-    /// What it may consume.
+    /// The partitions that the member may consume.
     pub assigned: Partitions,
 }
 
-/// The partitions of which share coordinators keep a state for a group.
+/// The partitions for which share coordinators keep state for a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StatePartitions {
-    /// Their state may have been written: it has to be deleted with the group.
+    /// Partitions whose state may have been written, and must be deleted with the group.
     pub initializing: NamedPartitions,
-    /// Their state is written: members may get them.
+    /// Partitions whose state is written, so they can be assigned.
     pub initialized: NamedPartitions,
-    /// Topics whose state may still be there, with their names.
+    /// The ids and names of topics whose state is being deleted and may still exist.
     pub deleting: BTreeMap<Uuid, String>,
 }
 
@@ -75,7 +75,7 @@ const CURRENT: i16 = 14;
 const STATE_PARTITIONS: i16 = 15;
 
 const VERSION: i16 = 0;
-/// Members of share groups give nothing up, so this is their only state.
+/// The only member state, because share group members never revoke partitions.
 const STABLE: u8 = 0;
 const NO_TAGGED_FIELDS: u32 = 0;
 
@@ -100,7 +100,7 @@ impl ShareRecord {
         value.transpose()
     }
 
-    /// The group and the record, if the key is of this kind.
+    /// Decodes the group id and record, or returns `None` for another record type.
     pub(super) fn decode(
         key_version: i16,
         key: &mut Reader<'_>,
@@ -122,7 +122,7 @@ impl ShareRecord {
     }
 }
 
-/// Unlike a consumer group's, the hash is no tagged field.
+/// Encodes the group epoch. Unlike in a consumer group record, the hash is not a tagged field.
 fn encode_epoch(epoch: GroupEpoch) -> Vec<u8> {
     let mut out = Vec::with_capacity(15);
     put_i16(&mut out, VERSION);

@@ -1,4 +1,4 @@
-//! The records of a Streams group: the schemas `StreamsGroup…` of Kafka.
+//! The records of a Streams group, in Kafka's `StreamsGroup…` schemas.
 
 mod member;
 mod tasks;
@@ -17,36 +17,36 @@ use super::codec::{
     put_string, put_varint,
 };
 
-/// What a record says of a Streams group. Nothing in the place of a value is a tombstone.
+/// A record of a Streams group. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StreamsRecord {
-    /// The group is in this epoch.
+    /// The group epoch.
     Epoch(Option<GroupEpoch>),
-    /// The application reads and writes these topics.
+    /// The application's topology.
     Topology(Option<Arc<Topology>>),
-    /// A member says this about itself.
+    /// A member's metadata.
     Member(Arc<str>, Option<Box<MemberMetadata>>),
-    /// The members' targets are those of this epoch.
+    /// The target assignment epoch.
     TargetEpoch(Option<TargetEpoch>),
-    /// A member is to have these tasks.
+    /// A member's target assignment.
     Target(Arc<str>, Option<Tasks>),
-    /// A member has these tasks.
+    /// A member's current assignment.
     Current(Arc<str>, Option<CurrentTasks>),
 }
 
-/// Keys and their values.
+/// Key-value pairs.
 pub type Pairs = Vec<(String, String)>;
 
-/// The epoch of a group, and what it was begun for.
+/// The group epoch, with the inputs whose change bumps it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupEpoch {
-    /// It rises whenever tasks have to be assigned anew.
+    /// The epoch, which is bumped whenever tasks must be reassigned.
     pub epoch: i32,
-    /// Tells whether the topology's topics are still as they were.
+    /// A hash that detects changes to the topology's topics.
     pub metadata_hash: i64,
-    /// The epoch of the topology whose topics are all there and fit together.
+    /// The topology epoch for which all topics exist and have consistent partition counts.
     pub validated_topology: Option<i32>,
-    /// The settings that the assignor goes by.
+    /// The assignor's configuration.
     pub settings: Pairs,
 }
 
@@ -81,7 +81,7 @@ impl StreamsRecord {
         value.transpose()
     }
 
-    /// The group and the record, if the key is of this kind.
+    /// Decodes the group id and record, or returns `None` for another record type.
     pub(super) fn decode(
         key_version: i16,
         key: &mut Reader<'_>,
@@ -121,7 +121,7 @@ impl GroupEpoch {
         Ok(out)
     }
 
-    /// Kafka's further tags say what its plugin for descriptions has stored, which is not here.
+    /// Decodes the value. Skips the tags of Kafka's topology description plugin, which Milena does not have.
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = versioned(bytes, VERSION)?;
         let (epoch, metadata_hash) = (reader.i32()?, reader.i64()?);
@@ -169,7 +169,7 @@ fn put_list<T>(
     items.iter().try_for_each(|item| put(out, item))
 }
 
-/// A list that is null reads as an empty one.
+/// Reads a list, treating null as empty.
 fn read_list<T>(
     reader: &mut Reader<'_>,
     read: fn(&mut Reader<'_>) -> Result<T, DecodeError>,

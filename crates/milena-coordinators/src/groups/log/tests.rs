@@ -9,7 +9,7 @@ use super::{DecodeError, GroupValue, MemberValue, OffsetKey, OffsetValue, Record
 const OFFSET_KEY: &str = "00010003677270000474c3b87000000007";
 const GROUP_KEY: &str = "00020003677270";
 
-/// Every version that Kafka ever wrote, oldest first.
+/// Every value version that Kafka has written, oldest first.
 const OFFSET_VALUES: [&str; 5] = [
     "00000000001cbe991a1400056dc3a974610000018bcfe56800",
     "00010000001cbe991a1400056dc3a974610000018bcfe56800000001a3185c5000",
@@ -138,7 +138,7 @@ fn refuses_broken_records() {
         assert!(Record::decode(&hex(OFFSET_KEY), Some(&value[..cut])).is_err(), "cut at {cut}");
     }
     assert_eq!(Record::decode(&hex(OFFSET_KEY), Some(&[0, 9])), Err(DecodeError::Version(9)));
-    // A group of two billion members, in forty bytes.
+    // A record of a few bytes that claims 2 billion members.
     let mut huge = hex(EMPTY_GROUP_VALUE);
     let end = huge.len();
     huge[end - 4..].copy_from_slice(&i32::MAX.to_be_bytes());

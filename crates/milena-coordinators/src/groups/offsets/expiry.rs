@@ -2,12 +2,12 @@ use std::sync::Arc;
 
 use super::store::{CommittedOffset, Offsets};
 
-/// From when on the retention of a group's offsets counts (KIP-211).
+/// The start of the retention period of a group's offsets (KIP-211).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExpiryBase {
-    /// From each offset's commit.
+    /// Each offset's commit time.
     Commit,
-    /// From when the group became empty.
+    /// The time when the group became empty.
     Since(i64),
 }
 
@@ -25,7 +25,8 @@ impl ExpiryBase {
 }
 
 impl Offsets {
-    /// The offsets past their retention that nobody is subscribed to or commits at this moment.
+    /// Returns the offsets past their retention, except for subscribed topics and partitions with a pending
+    /// commit.
     pub(crate) fn expired(
         &self,
         base: ExpiryBase,

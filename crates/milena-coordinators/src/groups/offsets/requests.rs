@@ -5,15 +5,15 @@ use crate::groups::Error;
 /// OffsetCommit, versions 0 to 10. The caller has made sure that the topics and partitions exist.
 #[derive(Debug, Clone)]
 pub struct CommitRequest {
-    /// The group; empty for old clients that only keep offsets.
+    /// The group id. It may be empty for old clients that only store offsets.
     pub group_id: String,
-    /// The member's generation; negative for a client that is no member of the group.
+    /// The member's generation. Negative if the client is not a member.
     pub generation_id: i32,
-    /// The member's id, empty for a client that is no member.
+    /// The member id. Empty if the client is not a member.
     pub member_id: String,
     /// The instance id of a static member.
     pub group_instance_id: Option<String>,
-    /// How long the offsets are to be kept, in versions 2 to 4, if the client says so.
+    /// The client's retention time for the offsets, in milliseconds (versions 2 to 4).
     pub retention_time_ms: Option<i64>,
     /// Whether the client understands GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH: OffsetCommit from 9, TxnOffsetCommit from 6.
     pub knows_group_id_not_found: bool,
@@ -22,7 +22,7 @@ pub struct CommitRequest {
 }
 
 impl CommitRequest {
-    /// Whether the client says which member of the group it is.
+    /// Returns whether the request identifies a group member.
     pub(crate) fn names_member(&self) -> bool {
         self.generation_id >= 0 || !self.member_id.is_empty() || self.group_instance_id.is_some()
     }
@@ -48,21 +48,21 @@ pub struct CommitPartition {
     pub offset: i64,
     /// The leader epoch of the last consumed record, or -1.
     pub leader_epoch: i32,
-    /// What the client wants to be told again.
+    /// The client's metadata string.
     pub metadata: Option<String>,
-    /// When the client says that it committed, in version 1.
+    /// The client's commit timestamp (version 1).
     pub commit_timestamp_ms: Option<i64>,
 }
 
-/// The answer to OffsetCommit: the topics in the order of the request, or one error for all.
+/// The OffsetCommit response: results in request order, or one error for the whole request.
 pub type CommitResponse = Result<Vec<CommittedTopic>, Error>;
 
-/// Which offsets of a topic were committed.
+/// The commit results for one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedTopic {
     /// The topic's name.
     pub name: String,
-    /// Each partition, and why it was not committed.
+    /// Each partition with its error, if any.
     pub partitions: Vec<(i32, Option<Error>)>,
 }
 
@@ -71,7 +71,7 @@ pub struct CommittedTopic {
 pub struct FetchTopic {
     /// The topic's name.
     pub name: String,
-    /// The topic's id, if it is known. An offset that was committed to another topic of that name is not its.
+    /// The topic id, if known. Offsets committed for another topic of the same name are not returned.
     pub topic_id: Option<Uuid>,
     /// The partitions.
     pub partitions: Vec<i32>,
@@ -95,31 +95,31 @@ pub struct FetchedOffset {
     pub offset: i64,
     /// The leader epoch, -1 if it is not known.
     pub leader_epoch: i32,
-    /// What the client wrote beside the offset.
+    /// The client's metadata string.
     pub metadata: String,
-    /// Why the offset cannot be told now.
+    /// The error, or `None` on success.
     pub error: Option<Error>,
 }
 
 /// OffsetDelete, version 0.
 #[derive(Debug, Clone)]
 pub struct DeleteOffsetsRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
     /// Topics and partitions.
     pub topics: Vec<(String, Vec<i32>)>,
 }
 
-/// The answer to OffsetDelete: every partition in the order of the request, or one error for all.
+/// The OffsetDelete response: results in request order, or one error for the whole request.
 pub type DeleteOffsetsResponse = Result<Vec<DeletedOffset>, Error>;
 
-/// Whether an offset is deleted. One that did not exist is.
+/// The result of deleting one offset. Deleting a missing offset succeeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedOffset {
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// Why it is not deleted.
+    /// The error, or `None` on success.
     pub error: Option<Error>,
 }

@@ -8,23 +8,23 @@ use crate::groups::Error;
 use crate::groups::log::{OffsetKey, OffsetValue};
 use crate::groups::memory::{OFFSET_BYTES, TOPIC_BYTES};
 
-/// A committed offset and where the log says so.
+/// A committed offset and the position of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// What was committed.
+    /// The committed value.
     pub value: OffsetValue,
     /// The offset of its record in `__consumer_offsets`.
     pub record_offset: i64,
-    /// When the group first committed this offset: consumers that stand still commit the same one again and again.
+    /// When the group first committed this offset. Stalled consumers commit the same offset repeatedly.
     pub reached_ms: i64,
 }
 
 /// The offsets of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
-    /// In boxes: a tree begins with room for eleven, and most groups have a few.
+    /// The values are boxed because a B-tree node allocates 11 entries, and most groups have only a few.
     committed: BTreeMap<Arc<str>, BTreeMap<i32, Box<CommittedOffset>>>,
-    /// How many records about an offset are being written, or are part of a transaction that has not ended.
+    /// The number of records per partition that are being written or belong to an open transaction.
     in_flight: HashMap<(Arc<str>, i32), u32>,
     /// Estimated memory of the committed offsets without their topics, in bytes.
     committed_bytes: usize,
@@ -40,12 +40,12 @@ impl Offsets {
         self.committed.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whether records about any offset are being written, or are part of a transaction that has not ended.
+    /// Returns whether any offset record is being written or belongs to an open transaction.
     pub(crate) fn has_undecided(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// Takes over a record of the log. An older record than the one that is known changes nothing.
+    /// Applies a record, unless a newer record for the partition is already applied.
     pub(crate) fn apply(&mut self, key: &OffsetKey, value: Option<OffsetValue>, record_offset: i64) {
         let known = self.get(&key.topic, key.partition);
         if known.is_some_and(|known| known.record_offset > record_offset) {
@@ -77,13 +77,13 @@ impl Offsets {
         self.committed.get(topic)?.get(&partition).map(|committed| &**committed)
     }
 
-    /// A record about this offset is on its way to the log.
+    /// Registers a pending record for this offset.
     pub(crate) fn begin_write(&mut self, key: &OffsetKey) {
         let count = self.in_flight.entry((key.topic.clone(), key.partition)).or_default();
         *count = count.saturating_add(1);
     }
 
-    /// The record is in the log, or never will be.
+    /// Unregisters a pending record, which is now committed or discarded.
     pub(crate) fn end_write(&mut self, key: &OffsetKey) {
         let in_flight = (key.topic.clone(), key.partition);
         if let Some(count) = self.in_flight.get_mut(&in_flight) {
@@ -92,7 +92,7 @@ impl Offsets {
                 self.in_flight.remove(&in_flight);
             }
             if self.in_flight.is_empty() {
-                // An empty table keeps its memory.
+                // An empty hash map retains its capacity.
                 self.in_flight = HashMap::new();
             }
         }
@@ -102,12 +102,12 @@ impl Offsets {
         !self.in_flight.is_empty() && self.in_flight.contains_key(&(topic.into(), partition))
     }
 
-    /// Whether the log has, or may come to have, an offset of this partition.
+    /// Returns whether the partition has a committed or pending offset.
     pub(crate) fn may_have(&self, topic: &str, partition: i32) -> bool {
         self.get(topic, partition).is_some() || self.is_in_flight(topic, partition)
     }
 
-    /// Every offset that the log has or may come to have.
+    /// Returns all partitions that have a committed or pending offset.
     pub(crate) fn keys(&self) -> BTreeSet<(Arc<str>, i32)> {
         let committed = self
             .committed
@@ -127,7 +127,7 @@ impl Offsets {
         })
     }
 
-    /// The offsets that a client asks for, each with an answer.
+    /// Returns a result for each requested partition.
     pub(crate) fn fetch(&self, topics: &[FetchTopic], require_stable: bool) -> Vec<FetchedTopic> {
         let fetch_topic = |topic: &FetchTopic| FetchedTopic {
             name: topic.name.clone(),
@@ -140,7 +140,7 @@ impl Offsets {
         topics.iter().map(fetch_topic).collect()
     }
 
-    /// All offsets.
+    /// Returns all committed offsets.
     pub(crate) fn fetch_all(&self, require_stable: bool) -> Vec<FetchedTopic> {
         let fetch_topic =
             |(topic, offsets): (&Arc<str>, &BTreeMap<i32, Box<CommittedOffset>>)| FetchedTopic {
@@ -177,7 +177,7 @@ impl Offsets {
     }
 }
 
-/// What a client hears of an offset that nobody has committed.
+/// Returns the OffsetFetch result for a partition without a committed offset.
 pub(crate) fn none(partition: i32) -> FetchedOffset {
     FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata: String::new(), error: None }
 }

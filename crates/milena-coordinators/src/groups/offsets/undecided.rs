@@ -5,12 +5,12 @@ use super::Offsets;
 use crate::DeletedTopic;
 use crate::groups::log::{OffsetKey, OffsetValue};
 
-/// Offsets in the log that producers have committed within transactions that have not ended. Each is in flight in the
-/// [`Offsets`] of its group.
+/// Offsets in the log that belong to open transactions. Each also counts as in flight in its group's
+/// [`Offsets`].
 #[derive(Debug, Default)]
 pub(crate) struct UndecidedOffsets {
     by_key: HashMap<OffsetKey, Vec<UndecidedOffset>>,
-    /// What each producer has committed; some of it may have been taken back since.
+    /// The keys that each producer has written. Some may have been deleted since.
     by_producer: HashMap<i64, Vec<OffsetKey>>,
 }
 
@@ -34,13 +34,13 @@ impl UndecidedOffsets {
         self.by_key.entry(key).or_default().push(UndecidedOffset { producer_id, record_offset, value });
     }
 
-    /// The groups and partitions for which a producer has committed offsets in the transaction that ends. Each is to be
-    /// [decided on](Self::decide).
+    /// Takes the keys that a producer wrote in its ending transaction. The caller must pass each to
+    /// [`Self::decide`].
     pub(crate) fn end_transaction(&mut self, producer_id: i64) -> Vec<OffsetKey> {
         self.by_producer.remove(&producer_id).unwrap_or_default()
     }
 
-    /// A transaction has ended: what it has committed for a partition counts from now on, or never will.
+    /// Applies or discards the offsets that an ended transaction wrote for `key`.
     pub(crate) fn decide(
         &mut self,
         producer_id: i64,
@@ -60,12 +60,13 @@ impl UndecidedOffsets {
         }
     }
 
-    /// An offset is taken back, and with it what transactions have committed there before: it would come back with them.
+    /// Discards the transactional offsets for a deleted key. Otherwise a later commit marker would restore
+    /// the offset.
     pub(crate) fn take_back(&mut self, key: &OffsetKey, offsets: &mut Offsets) {
         self.by_key.remove(key).into_iter().flatten().for_each(|_| offsets.end_write(key));
     }
 
-    /// What is committed for these topics, by group.
+    /// Returns the partitions of `topics` that have transactional offsets, by group.
     pub(crate) fn of_topics(&self, topics: &[DeletedTopic]) -> HashMap<Arc<str>, Vec<(Arc<str>, i32)>> {
         let mut by_group: HashMap<Arc<str>, Vec<_>> = HashMap::new();
         for (key, undecided) in &self.by_key {

@@ -1,8 +1,8 @@
-//! Which members of a share group are to have which partitions.
+//! The share group assignor.
 //!
-//! As with Kafka's `simple` assignor, every member gets a partition and every partition a member: each partition has as
-//! many members as there are for one, rounded up. Members differ by one partition at most, and keep what they have as far
-//! as that allows.
+//! As with Kafka's `simple` assignor, every member gets a partition and every partition gets a member. Each
+//! partition has `ceil(members / partitions)` members. Partition counts differ by at most 1 between members,
+//! and members keep their partitions as far as that allows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,34 +11,34 @@ use uuid::Uuid;
 
 use crate::groups::log::Partitions;
 
-/// Kafka's name.
+/// Kafka's name for the assignor.
 pub(super) const NAME: &str = "simple";
 
 type Partition = (Uuid, i32);
 
-/// A share group whose partitions are to be shared out, in any thread.
+/// The input of a share group assignment, which can run on any thread.
 #[derive(Debug)]
 pub struct Assigning {
     pub(super) group_id: Arc<str>,
     pub(super) epoch: i32,
-    /// Each with what it was to have so far.
+    /// The members with their previous target assignments.
     pub(super) members: Vec<(Arc<str>, Arc<Partitions>)>,
     pub(super) pools: Vec<Pool>,
 }
 
-/// Partitions, and the members that all want all of them.
+/// A set of partitions and the members that subscribe to all of them.
 #[derive(Debug)]
 pub(super) struct Pool {
-    /// Places among the group's members.
+    /// Indexes into the group's members.
     pub(super) members: Vec<usize>,
     pub(super) partitions: Vec<Partition>,
 }
 
-/// What each member is to have, for [`crate::groups::Coordinator::shares_assigned`].
+/// The target assignments, for [`crate::groups::Coordinator::shares_assigned`].
 #[derive(Debug)]
 pub struct Assigned {
     pub(super) work: Arc<Assigning>,
-    /// In the order of the work's members.
+    /// The targets, in the member order of the input.
     pub(super) targets: Vec<Partitions>,
 }
 
@@ -49,13 +49,13 @@ impl Assigned {
 }
 
 impl Assigning {
-    /// Does it.
+    /// Computes the assignment.
     #[must_use]
     pub fn run(self: Arc<Self>) -> Assigned {
         let mut targets = vec![Partitions::new(); self.members.len()];
         let mut turn = 0_usize;
         for pool in &self.pools {
-            // Those that got one more of the last topic come last for this one.
+            // Rotate, so that members that got an extra partition of the previous topic come last.
             let mut places = pool.members.clone();
             places.rotate_left(turn.checked_rem(pool.members.len()).unwrap_or(0));
             turn = turn.wrapping_add(pool.partitions.len());
@@ -72,7 +72,7 @@ impl Assigning {
     }
 }
 
-/// The partitions of each member, given what each had.
+/// Returns the partitions of each member, given their previous assignments.
 fn share_out(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); had.len()];
     if had.is_empty() || partitions.is_empty() {
@@ -94,7 +94,8 @@ fn share_out(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition
     for share in &mut shares {
         seats.fill(share, least);
     }
-    // A partition with a free seat has fewer members than there are with the least, so each seat is taken.
+    // Every opening gets filled, because its partition has fewer members than there are members at the
+    // minimum.
     for share in &mut shares {
         seats.fill(share, least + 1);
     }
@@ -105,11 +106,11 @@ fn each(partitions: &Partitions) -> impl Iterator<Item = Partition> {
     partitions.iter().flat_map(|(topic_id, indexes)| indexes.iter().map(|index| (*topic_id, *index)))
 }
 
-/// How many more members each partition takes; one that takes none is left out.
+/// The number of additional members that each partition needs. Full partitions are removed.
 struct Seats(BTreeMap<Partition, usize>);
 
 impl Seats {
-    /// Gives a member those of `wanted` that have a seat, until it has `size`.
+    /// Adds partitions from `wanted` that have an opening, until the member has `size` partitions.
     fn take(&mut self, share: &mut Vec<Partition>, size: usize, wanted: impl Iterator<Item = Partition>) {
         for partition in wanted {
             if share.len() >= size {
@@ -126,7 +127,7 @@ impl Seats {
         }
     }
 
-    /// Gives a member any partitions that have a seat, until it has `size`.
+    /// Adds any partitions that have an opening, until the member has `size` partitions.
     fn fill(&mut self, share: &mut Vec<Partition>, size: usize) {
         let free: Vec<Partition> = self.0.keys().take(size).copied().collect();
         self.take(share, size, free.into_iter());

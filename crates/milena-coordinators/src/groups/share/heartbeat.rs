@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat. The messages of refusals are Kafka's.
+//! ShareGroupHeartbeat. The error messages match Kafka's.
 
 use std::sync::Arc;
 
@@ -9,10 +9,11 @@ use crate::groups::consumer::{Heartbeat, HeartbeatResponse, JOINING, LEAVING, Re
 use crate::groups::effects::{Event, Response};
 use crate::groups::log::{ShareAssignment, ShareMember, ShareRecord, TargetEpoch};
 
-/// How long a heartbeat waits for its target at most. Others that its client sends wait behind it.
+/// Maximum time that a heartbeat waits for its target. It blocks the client's later requests meanwhile.
 const MAX_WAIT_MS: i64 = 1_500;
 
-/// A heartbeat that has begun an epoch. It waits for the targets of that, which saves its member a heartbeat interval.
+/// A heartbeat that bumped the group epoch and waits for the new target, which saves its member a heartbeat
+/// interval.
 #[derive(Debug)]
 pub(super) struct Waiting<R> {
     pub(super) deadline_ms: i64,
@@ -23,14 +24,14 @@ pub(super) struct Waiting<R> {
 }
 
 impl<R> Group<R> {
-    /// Takes a heartbeat. It is answered when what it rests on is committed.
+    /// Handles a heartbeat. Responds once the group's records are committed.
     pub(crate) fn heartbeat(&mut self, request: HeartbeatRequest, token: R, cx: &mut Context<'_, R>) {
         if let Err(refusal) = self.admit(&request, cx) {
             return self.reply(token, Err(refusal), cx);
         }
         let id: Arc<str> = request.member_id.as_str().into();
         if request.member_epoch == LEAVING {
-            self.remove_members(&[id], "it left", cx);
+            self.remove_members(&[id], "left the group", cx);
             self.start_work(cx);
             let member_id = request.member_id;
             let left = Heartbeat { member_id, member_epoch: LEAVING, interval_ms: 0, assignment: None };
@@ -38,7 +39,7 @@ impl<R> Group<R> {
         }
         let (epoch, mut records) = (self.state.epoch(), Vec::new());
         let member = self.state.members.get(&id);
-        // A member that sends all about itself, or an old epoch, may have missed an answer.
+        // A member that sends a full request or an old epoch may have missed a response.
         let is_full = request.topics.is_some()
             || member.is_none_or(|known| known.current.epoch != request.member_epoch);
         let last = member.map(|member| &member.metadata);
@@ -97,7 +98,7 @@ impl<R> Group<R> {
         )
     }
 
-    /// Answers those that need not wait any longer.
+    /// Responds to pending requests that are ready or have timed out.
     pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
         for waiting in std::mem::take(&mut self.waiting) {
             if waiting.epoch <= self.state.target_epoch() || waiting.deadline_ms <= cx.now_ms {
@@ -108,7 +109,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Gives a member its target, and tells it so.
+    /// Makes the member's target its current assignment, and responds.
     fn answer(&mut self, id: &Arc<str>, is_full: bool, token: R, cx: &mut Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else {
             return self.reply(token, Err(self.unknown_member(id)), cx);
@@ -116,7 +117,7 @@ impl<R> Group<R> {
         let epoch = self.state.target_epoch();
         let mut assigned = (*self.state.target(id)).clone();
         if let Some(known) = cx.topics.filter(|_| epoch < self.state.epoch()) {
-            // The target is older than the member's subscription, maybe.
+            // The target may predate the member's subscription.
             let is_wanted = |name: Arc<str>| member.metadata.topics.contains(&*name);
             assigned.retain(|topic_id, _| known.topics.name(*topic_id).is_some_and(is_wanted));
         }
@@ -138,14 +139,14 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, Response::ShareHeartbeat(response));
     }
 
-    /// A member has been heard of: its session begins anew.
+    /// Renews a member's session.
     pub(super) fn renew_session(&mut self, id: Arc<str>, cx: &Context<'_, R>) {
         let ends_ms = cx.now_ms.saturating_add(i64::from(self.timeouts(cx).session_ms));
         self.sessions.insert(id, ends_ms);
         self.arm(ends_ms);
     }
 
-    /// Takes members out of the group, which begins an epoch.
+    /// Removes members and bumps the group epoch.
     pub(super) fn remove_members(&mut self, ids: &[Arc<str>], reason: &'static str, cx: &mut Context<'_, R>) {
         if ids.is_empty() {
             return;
@@ -161,7 +162,7 @@ impl<R> Group<R> {
         }
         self.follow_topics(true, &mut records, cx);
         if self.is_empty() {
-            // States may be deleted from now on: what the assignor has begun must not reach a member.
+            // Share state may be deleted from now on, so discard any running assignment.
             (self.assigning, self.assigned_at_ms) = (None, None);
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(ShareRecord::TargetEpoch(Some(epoch)), &mut records);
@@ -172,7 +173,7 @@ impl<R> Group<R> {
 }
 
 impl HeartbeatRequest {
-    /// What the member says about itself now; what it leaves out is as it was.
+    /// Returns the member's updated metadata. Omitted fields keep their previous values.
     fn into_metadata(self, last: Option<&ShareMember>) -> ShareMember {
         let topics = self.topics.map(Arc::new).or_else(|| last.map(|last| last.topics.clone()));
         ShareMember {

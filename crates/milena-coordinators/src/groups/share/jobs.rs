@@ -1,8 +1,8 @@
-//! What a share group has its share coordinators do: write first states, reset them, delete them.
+//! Jobs that initialize, reset and delete a group's state at the share coordinators.
 //!
-//! A job is handed out once a record that names its partitions is committed, so no state is ever left without a group that
-//! knows of it. Each job has a state epoch above those before it, so one that comes late from a former coordinator is
-//! fenced, and cannot undo what members have acknowledged since.
+//! A job is released only after a record that lists its partitions is committed, so no state is ever
+//! orphaned. Each job has a higher state epoch than earlier jobs. So a delayed job from a former coordinator
+//! is fenced and cannot undo later acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,59 +17,60 @@ use crate::groups::consumer::Topics;
 use crate::groups::effects::{Completion, Response};
 use crate::groups::log::{ShareRecord, StatePartitions};
 
-/// The start offset of a partition whose leader is to choose one.
+/// The start offset that lets the partition leader choose where to start.
 const NOT_BEGUN: i64 = -1;
-/// How long a request waits for its job at most.
+/// Maximum time that a request waits for its job.
 const MAX_WAIT_MS: i64 = 25_000;
 
-/// Something that share coordinators are to do for a group. [`crate::groups::Coordinator::share_job_done`] follows.
+/// A job for the share coordinators. The broker reports the result to
+/// [`crate::groups::Coordinator::share_job_done`].
 #[derive(Debug)]
 pub struct StateJob {
-    /// The group.
+    /// The group id.
     pub group_id: Arc<str>,
-    /// Fences jobs before it.
+    /// The state epoch, which fences earlier jobs.
     pub state_epoch: i32,
-    /// What is to happen, by topic id and partition.
+    /// The changes, by topic id and partition.
     pub changes: BTreeMap<(Uuid, i32), StateChange>,
 }
 
-/// What is to happen to the state of a share partition.
+/// A change to the state of a share partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateChange {
-    /// It begins anew at this offset; -1 leaves that to `share.auto.offset.reset`.
+    /// Reset the state to this start offset. -1 defers to `share.auto.offset.reset`.
     Initialize(i64),
-    /// It goes.
+    /// Delete the state.
     Delete,
 }
 
-/// Why the state of a share partition was not changed.
+/// The error for a share partition whose state was not changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// Kafka's error code.
+    /// The Kafka error code.
     pub code: i16,
-    /// What people read.
+    /// The error message.
     pub message: String,
 }
 
-/// By topic id and partition.
+/// Failures by topic id and partition.
 pub type Failures = BTreeMap<(Uuid, i32), Failure>;
 
-/// A job that is under way.
+/// A running job.
 #[derive(Debug)]
 pub(super) struct Running<R> {
     job: Arc<StateJob>,
     purpose: Purpose,
-    /// The client that waits for it, and until when.
+    /// The waiting client and its deadline.
     client: Option<(R, i64)>,
 }
 
 #[derive(Debug)]
 enum Purpose {
-    /// Members subscribe to the partitions.
+    /// Initialization of newly subscribed partitions.
     Subscribed,
-    /// The same, after a failure.
+    /// A retry of a failed initialization.
     SubscribedAgain,
-    /// AlterShareGroupOffsets or DeleteShareGroupOffsets, and what of it has failed already.
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets, with the failures so far.
     Offsets(Failures),
     /// DeleteGroups.
     DeleteGroup,
@@ -80,7 +81,7 @@ impl<R> Running<R> {
         self.client.as_ref().map_or(NEVER, |(_, deadline_ms)| *deadline_ms)
     }
 
-    /// Sends the client away; the job goes on.
+    /// Fails the waiting client's request. The job continues.
     pub(super) fn give_up(&mut self, error: Error) -> Option<(R, Response)> {
         let response = match self.purpose {
             Purpose::DeleteGroup => Response::DeleteGroup(Err(error)),
@@ -95,12 +96,13 @@ impl<R> Group<R> {
         self.running.as_ref().is_some_and(|running| matches!(running.purpose, Purpose::DeleteGroup))
     }
 
-    /// Whether the assignor waits for the job. Partitions that have failed before do not keep members from the others.
+    /// Returns whether the assignor must wait for the job. A retry of failed partitions does not delay the
+    /// other partitions.
     pub(super) fn holds_up_targets(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }
 
-    /// Has a first state written for the partitions that members want and that have none.
+    /// Starts a job that initializes subscribed partitions without state.
     pub(super) fn initialize_subscribed(&mut self, topics: &dyn Topics, cx: &mut Context<'_, R>) {
         if self.running.is_some() || self.initialize_at_ms > cx.now_ms {
             return;
@@ -111,7 +113,8 @@ impl<R> Group<R> {
             let initialized = self.state.initialized(&topic);
             let missing =
                 (0..topic.partitions).filter(|index| initialized.is_none_or(|all| !all.contains(index)));
-            // A partition that is added to a topic of the group may get records before any member has it.
+            // A partition added to a subscribed topic starts at 0, because it may get records before it is
+            // assigned.
             let start_offset = if initialized.is_some() { 0 } else { NOT_BEGUN };
             offsets.extend(missing.map(|index| ((topic.id, index), start_offset)));
         }
@@ -124,7 +127,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// AlterShareGroupOffsets, for partitions that exist.
+    /// Handles AlterShareGroupOffsets for existing partitions.
     pub(crate) fn alter_offsets(&mut self, offsets: StartOffsets, token: R, cx: &mut Context<'_, R>) {
         if offsets.is_empty() {
             return cx.out.reply(token, Response::ShareOffsets(Ok(Failures::new())));
@@ -150,7 +153,7 @@ impl<R> Group<R> {
         self.start_job(changes.collect(), partitions, purpose, client, cx);
     }
 
-    /// DeleteShareGroupOffsets, for topics that exist.
+    /// Handles DeleteShareGroupOffsets for existing topics.
     pub(crate) fn delete_offsets(&mut self, topic_ids: &BTreeSet<Uuid>, token: R, cx: &mut Context<'_, R>) {
         let known = self.topics_with_state();
         let nothing = Failure {
@@ -165,7 +168,8 @@ impl<R> Group<R> {
         self.delete_states(&(topic_ids & &known), Purpose::Offsets(failures), token, cx);
     }
 
-    /// DeleteGroups: the states go first, and the group when [`Self::job_done`] says so.
+    /// Starts DeleteGroups by deleting the share state. [`Self::job_done`] reports when the group itself can
+    /// be deleted.
     pub(crate) fn begin_deletion(&mut self, token: R, cx: &mut Context<'_, R>) {
         self.delete_states(&self.topics_with_state(), Purpose::DeleteGroup, token, cx);
     }
@@ -179,7 +183,8 @@ impl<R> Group<R> {
     ) {
         let (mut partitions, mut changes) = (self.state_partitions(), BTreeMap::new());
         for topic_id in topic_ids {
-            // The record names no partitions of a topic whose deletion has begun: any may have a state.
+            // The record lists no partitions for a topic that is being deleted, so any of them may have
+            // state.
             if partitions.deleting.contains_key(topic_id) {
                 let topic = cx.topics.and_then(|known| known.topics.topic(&known.topics.name(*topic_id)?));
                 let all = 0..topic.map_or(0, |topic| topic.partitions);
@@ -217,7 +222,8 @@ impl<R> Group<R> {
         self.running = Some(running);
     }
 
-    /// Notes what has come of a job. Where the group is to be deleted now, returns the client that waits for that, if any.
+    /// Records the result of a job. Returns `Some` with the waiting client, if any, when the group must now
+    /// be deleted.
     pub(crate) fn job_done(
         &mut self,
         job: &Arc<StateJob>,
@@ -275,7 +281,7 @@ impl<R> Group<R> {
         self.write(&records, cx);
     }
 
-    /// Forgets the states of topics that are gone. Share coordinators drop them by themselves.
+    /// Stops tracking deleted topics. Share coordinators delete their state on their own.
     pub(crate) fn topics_deleted(&mut self, topics: &[DeletedTopic], cx: &mut Context<'_, R>) {
         let mut partitions = self.state_partitions();
         for topic_id in topics.iter().filter_map(|topic| topic.topic_id) {
@@ -294,7 +300,7 @@ impl<R> Group<R> {
         self.state.partitions.clone().unwrap_or_default()
     }
 
-    /// The topics of which share coordinators may have a state.
+    /// Returns the topics for which share coordinators may have state.
     fn topics_with_state(&self) -> BTreeSet<Uuid> {
         let Some(StatePartitions { initializing, initialized, deleting }) = &self.state.partitions else {
             return BTreeSet::new();
@@ -303,7 +309,7 @@ impl<R> Group<R> {
     }
 }
 
-/// Of a topic that was deleted meanwhile nothing is noted.
+/// Marks a partition as initialized, unless its topic was deleted meanwhile.
 fn mark_initialized(partitions: &mut StatePartitions, topic_id: Uuid, index: i32) {
     let initializing = &mut partitions.initializing;
     let Some((name, indexes)) = initializing.get_mut(&topic_id) else { return };

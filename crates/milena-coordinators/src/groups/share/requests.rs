@@ -8,30 +8,30 @@ use crate::groups::config::MAX_STRING_BYTES;
 use crate::groups::consumer::{JOINING, LEAVING, Refusal};
 use crate::groups::log::{ShareAssignment, ShareMember};
 
-/// As long as a UUID with dashes: Kafka takes no longer member ids.
+/// Kafka's limit for member ids, which is the length of a hyphenated UUID.
 const MAX_MEMBER_ID_CHARS: usize = 36;
 
-/// ShareGroupHeartbeat. What has not changed since the last one may be left out.
+/// ShareGroupHeartbeat. Fields that are unchanged since the last heartbeat may be omitted.
 #[derive(Debug, Clone)]
 pub struct HeartbeatRequest {
-    /// The group.
+    /// The group id.
     pub group_id: String,
-    /// The id that the member has chosen.
+    /// The client-generated member id.
     pub member_id: String,
-    /// [`JOINING`], [`LEAVING`] or the epoch that the member is in.
+    /// [`JOINING`], [`LEAVING`] or the member's current epoch.
     pub member_epoch: i32,
-    /// Where the member runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
-    /// The topics that it subscribes to.
+    /// The subscribed topics.
     pub topics: Option<BTreeSet<String>>,
     /// The client id in the request's header.
     pub client_id: String,
-    /// The client's address, as it is shown to people.
+    /// The client's address, for display.
     pub client_host: String,
 }
 
 impl HeartbeatRequest {
-    /// Whether any group could take the request. The messages are Kafka's.
+    /// Validates the request, independent of group state. The messages match Kafka's.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let is_blank = |text: &str| text.trim().is_empty();
         let mut texts = [&self.group_id, &self.client_id, &self.client_host]
@@ -51,7 +51,7 @@ impl HeartbeatRequest {
                 "SubscribedTopicNames must be set in first request.",
             ),
             (self.member_epoch < LEAVING, "MemberEpoch is invalid."),
-            (texts.any(|text| text.len() > MAX_STRING_BYTES), "A text is too long."),
+            (texts.any(|text| text.len() > MAX_STRING_BYTES), "A string field is too long."),
         ];
         match wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
             Some((_, message)) => Err(Refusal::new(Error::InvalidRequest, message)),
@@ -60,20 +60,20 @@ impl HeartbeatRequest {
     }
 }
 
-/// Where a group is to begin, by topic id and partition. -1 leaves it to `share.auto.offset.reset`.
+/// Start offsets by topic id and partition. -1 defers to `share.auto.offset.reset`.
 pub type StartOffsets = BTreeMap<(Uuid, i32), i64>;
 
-/// The answer to AlterShareGroupOffsets and DeleteShareGroupOffsets: the partitions that were not changed.
+/// The AlterShareGroupOffsets or DeleteShareGroupOffsets response: the partitions that failed.
 pub type OffsetsResponse = Result<Failures, Refusal>;
 
 /// A group as ShareGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// The state, by Kafka's name.
+    /// Kafka's name for the state.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,
-    /// The epoch of the members' targets.
+    /// The target assignment epoch.
     pub target_epoch: i32,
     /// The assignor in use.
     pub assignor: &'static str,
@@ -86,8 +86,8 @@ pub struct Description {
 pub struct DescribedMember {
     /// The member's id.
     pub member_id: String,
-    /// What it says about itself.
+    /// The member's metadata.
     pub metadata: ShareMember,
-    /// What it has.
+    /// The current assignment.
     pub current: ShareAssignment,
 }

@@ -1,4 +1,4 @@
-//! What the log says of a share group. Every change of it is a record that is applied.
+//! The persistent state of a share group. It changes only by applying records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::groups::log::{
 };
 use crate::groups::memory::{MEMBER_BYTES, TOPIC_BYTES};
 
-/// The epoch of a group and of its targets before any record: a member without a target needs one above 0.
+/// The initial group and target epoch. It is 1 because a member without a target needs an epoch above 0.
 const FIRST_EPOCH: i32 = 1;
 
 /// Names of topics.
@@ -17,18 +17,18 @@ pub(super) type Subscription = Arc<BTreeSet<String>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The group's epoch; nothing if the log has no such group.
+    /// The group epoch, or `None` if the log has no such group.
     pub(super) epoch: Option<GroupEpoch>,
     target_epoch: Option<TargetEpoch>,
-    /// In boxes: a tree begins with room for eleven.
+    /// The members are boxed because a B-tree node allocates 11 entries.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// What members subscribe to, and how many subscribe to just that.
+    /// The distinct subscriptions, with the number of members that use each.
     subscriptions: BTreeMap<Subscription, usize>,
     pub(super) partitions: Option<StatePartitions>,
 }
 
-/// A member as its records tell.
+/// The persistent state of a member.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) metadata: ShareMember,
@@ -45,7 +45,7 @@ impl State {
         self.members.len() * member + topics * TOPIC_BYTES
     }
 
-    /// Takes over a record.
+    /// Applies a record.
     pub(crate) fn apply(&mut self, record: ShareRecord) {
         match record {
             ShareRecord::Epoch(epoch) => self.epoch = epoch,
@@ -57,7 +57,7 @@ impl State {
                 }
             }
             ShareRecord::Current(id, current) => {
-                // Compaction may have left a newer record of what the member says about itself: that one comes later.
+                // After compaction, the member's metadata record may come after its assignment record.
                 if current.is_some() && !self.members.contains_key(&id) {
                     self.set_metadata(id.clone(), ShareMember::default());
                 }
@@ -94,7 +94,8 @@ impl State {
         }
     }
 
-    /// Whether the log has nothing of such a group. After compaction its records come in any order.
+    /// Returns whether the log has no state for this group. After compaction its records can come in any
+    /// order.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.target_epoch.is_none()
@@ -111,28 +112,28 @@ impl State {
         self.target_epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// What a member is to have.
+    /// Returns a member's target assignment.
     pub(super) fn target(&self, id: &str) -> Arc<Partitions> {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// What members subscribe to, each once.
+    /// Returns the distinct subscriptions.
     pub(super) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
         self.subscriptions.keys()
     }
 
-    /// The topics that members subscribe to and that exist, by name.
+    /// Returns the subscribed topics that exist, by name.
     pub(super) fn subscribed(&self, topics: &dyn Topics) -> BTreeMap<&str, Topic> {
         let names = self.subscriptions().flat_map(|names| names.iter());
         names.filter_map(|name| Some((name.as_str(), topics.topic(name)?))).collect()
     }
 
-    /// The partitions of a topic that have a state.
+    /// Returns the partitions of a topic that have initialized state.
     pub(super) fn initialized(&self, topic: &Topic) -> Option<&BTreeSet<i32>> {
         self.partitions.as_ref()?.initialized.get(&topic.id).map(|(_, partitions)| partitions)
     }
 
-    /// Takes everything back that the log says.
+    /// Returns tombstones for all of the group's records.
     pub(super) fn tombstones(&self) -> Vec<ShareRecord> {
         let mut records: Vec<ShareRecord> =
             self.members.keys().map(|id| ShareRecord::Current(id.clone(), None)).collect();

@@ -1,4 +1,4 @@
-//! When a share group begins an epoch, and how its members come by their targets.
+//! Group epoch bumps and target assignments of a share group.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::groups::effects::Event;
 use crate::groups::log::{GroupEpoch, ShareRecord, TargetEpoch};
 
 impl<R> Group<R> {
-    /// Begins the next epoch if subscriptions have changed, or the topics that they name.
+    /// Bumps the group epoch if subscriptions or subscribed topics have changed.
     pub(super) fn follow_topics(
         &mut self,
         has_subscribed: bool,
@@ -45,7 +45,7 @@ impl<R> Group<R> {
         self.put(ShareRecord::Epoch(Some(epoch)), records);
     }
 
-    /// Hands out the work that is to be done: first states for partitions that have none, then targets.
+    /// Starts pending work: first state initialization for new partitions, then the assignor.
     pub(super) fn start_work(&mut self, cx: &mut Context<'_, R>) {
         let Some(known) = cx.topics.filter(|_| !self.is_empty() && !self.is_dead) else { return };
         self.initialize_subscribed(&*known.topics, cx);
@@ -62,13 +62,14 @@ impl<R> Group<R> {
         cx.out.events.push(Event::AssignShares(assigning));
     }
 
-    /// When partitions may be shared out again.
+    /// Returns the earliest time for the next assignment.
     pub(super) fn assignment_due_ms(&self, cx: &Context<'_, R>) -> i64 {
         let interval_ms = i64::from(self.timeouts(cx).assignment_interval_ms);
         self.assigned_at_ms.map_or(i64::MIN, |at_ms| at_ms.saturating_add(interval_ms))
     }
 
-    /// Members that all subscribe to the same share all partitions; otherwise each topic is shared out alone.
+    /// Builds the assignor's input. Identical subscriptions form one pool. Otherwise each topic is assigned
+    /// separately.
     fn for_assignor(&self, topics: &dyn Topics) -> Assigning {
         let is_uniform = self.state.subscriptions().count() == 1;
         let mut pools: Vec<Pool> = Vec::new();
@@ -90,12 +91,13 @@ impl<R> Group<R> {
         Assigning { group_id: self.group_id.clone(), epoch: self.state.epoch(), members, pools }
     }
 
-    /// The assignor is done. What it was to do for another life of the group means nothing to this one.
+    /// Applies the assignor's result. Ignores a result from a discarded job or an earlier instance of the group.
     pub(crate) fn assigned(&mut self, done: Assigned, cx: &mut Context<'_, R>) {
         if self.assigning.take_if(|assigning| Arc::ptr_eq(assigning, &done.work)).is_none() {
             return;
         }
-        // Where no member got anything, the next assignment disturbs none.
+        // An empty assignment does not start the interval, because the next assignment cannot disrupt any
+        // member.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

@@ -1,4 +1,4 @@
-//! Heartbeats that wait for targets, and their answers.
+//! Heartbeats that wait for the target assignment, and their responses.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use crate::groups::effects::Response;
 use crate::groups::log::Record;
 use crate::groups::log::streams::{MemberMetadata, Role, StreamsRecord, Tasks, by_subtopology};
 
-/// How long a heartbeat waits for the assignor at most. Other requests of its client wait behind it.
+/// Maximum time that a heartbeat waits for the assignor. It blocks the client's later requests meanwhile.
 const MAX_WAIT_MS: i64 = 1_000;
-/// How long a member has to send the topology's description before another one is asked. It doubles up to the second
-/// value, for an application may be set to send none.
+/// Initial and maximum delay before the topology description is requested again. The delay doubles each time,
+/// because an application may be configured not to send one.
 const DESCRIPTION_WAIT_MS: (i64, i64) = (30_000, 3_600_000);
 
-/// A heartbeat that was taken, and what it needs for its answer.
+/// An accepted heartbeat, with the data needed to build its response.
 #[derive(Debug)]
 pub(super) struct Waiting<R> {
     pub(super) token: R,
@@ -37,9 +37,9 @@ struct Asked {
     member_epoch: i32,
     endpoints_epoch: i32,
     owned: Option<Tasks>,
-    /// Whether it tells its offsets, as Kafka Streams does with its tasks after a request that failed.
+    /// Whether the request has task offsets. Kafka Streams sends them with its tasks after a failed request.
     tells_offsets: bool,
-    /// Whether the group begins with it.
+    /// Whether this request created the group.
     is_first: bool,
     is_new_endpoint: bool,
 }
@@ -68,7 +68,7 @@ impl<R> Waiting<R> {
 }
 
 impl<R> Group<R> {
-    /// Answers a heartbeat as soon as no assignor is at work.
+    /// Responds now, or parks the heartbeat while the assignor runs.
     pub(super) fn answer_with_targets(
         &mut self,
         waiting: Waiting<R>,
@@ -85,7 +85,7 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, waiting.token, Response::StreamsHeartbeat(response));
     }
 
-    /// Answers those that need not wait any longer.
+    /// Responds to pending requests that are ready or have timed out.
     pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
         for waiting in std::mem::take(&mut self.waiting) {
             self.answer_with_targets(waiting, Vec::new(), cx);
@@ -97,7 +97,7 @@ impl<R> Group<R> {
         let epoch_before = self.member(&asked.id)?.current.epoch;
         let layout = self.layout.clone().filter(|_| epoch_before != AWAY).ok_or(Error::UnknownMemberId)?;
         let has_new_tasks = self.reconcile(asked, records, cx)?;
-        // The last coordinator's answer may have been lost with it, and it counted epochs of endpoints of its own.
+        // The previous coordinator's last response may have been lost, and it had its own endpoints epoch.
         let is_first_here = self.sessions.get_mut(&asked.id).is_some_and(|session| session.take_loaded());
         let member = self.member(&asked.id)?;
         let has_endpoint = member.metadata.endpoint.is_some();
@@ -143,7 +143,7 @@ impl<R> Group<R> {
         Ok(heartbeat)
     }
 
-    /// Lets a member take its next step; says whether its tasks change.
+    /// Runs one reconciliation step for a member. Returns whether its tasks changed.
     fn reconcile(
         &mut self,
         asked: &Asked,
@@ -169,7 +169,7 @@ impl<R> Group<R> {
         Ok(has_new_tasks)
     }
 
-    /// In Kafka's order and words.
+    /// Returns the status entries, with Kafka's order and wording.
     fn status(
         &self,
         member: &MemberMetadata,
@@ -232,7 +232,8 @@ fn missing_tags(member: &MemberMetadata, config: &GroupConfig) -> Option<Status>
     })
 }
 
-/// What active tasks read. Topics that are not joined may have fewer partitions than their subtopology has tasks.
+/// Returns the input partitions of active tasks. Topics that are not joined may have fewer partitions than
+/// there are tasks.
 fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<(String, Vec<i32>)> {
     let mut topics = Vec::new();
     for (id, indexes) in by_subtopology(tasks, Role::Active) {

@@ -1,4 +1,4 @@
-//! When tasks are assigned anew, and the work that this takes.
+//! Group epoch bumps and scheduling of task assignment.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::groups::log::streams::{GroupEpoch, Role, StreamsRecord, Task, Tasks};
 use crate::groups::log::{Record, TargetEpoch};
 use crate::groups::offsets::Offsets;
 
-/// A group whose tasks are to be assigned.
+/// The input of a task assignment.
 #[derive(Debug)]
 pub struct Assigning {
     group_id: Arc<str>,
@@ -22,26 +22,26 @@ pub struct Assigning {
     layout: Arc<Layout>,
     config: GroupConfig,
     members: Vec<Candidate>,
-    /// How many records each task with state has read, by its committed offsets.
+    /// The number of records that each stateful task has processed, according to its committed offsets.
     processed: TaskOffsets,
 }
 
-/// A member as the assignor sees it.
+/// The assignor's view of a member.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Candidate {
     pub(super) id: Arc<str>,
     pub(super) instance_id: Option<String>,
     pub(super) process_id: String,
-    /// What it was to have until now.
+    /// The previous target assignment.
     pub(super) target: Arc<Tasks>,
-    /// What it has; nothing while it is away.
+    /// The current assignment. Empty while a static member has left temporarily.
     pub(super) running: Tasks,
     pub(super) progress: Option<Arc<Progress>>,
-    /// Whether it has had the time to tell how far its warm-up tasks are behind.
+    /// Whether the member has had enough time to report the lag of its warm-up tasks.
     pub(super) is_overdue: bool,
 }
 
-/// What each member is to have, in the order of the work.
+/// The target assignments, in the member order of the input.
 #[derive(Debug)]
 pub struct Assigned {
     work: Arc<Assigning>,
@@ -64,7 +64,7 @@ impl Assigned {
 }
 
 impl<R> Group<R> {
-    /// Begins the next epoch, for what `next` says.
+    /// Bumps the group epoch, taking the other fields from `next`.
     pub(super) fn raise_epoch(
         &mut self,
         next: GroupEpoch,
@@ -77,21 +77,21 @@ impl<R> Group<R> {
         cx.out.events.push(Event::Epoch { group_id, epoch, members });
     }
 
-    /// The setting that keeps tasks from being assigned now.
+    /// Returns the name of the configured delay that currently blocks assignment, if any.
     pub(super) fn delay(&self, cx: &Context<'_, R>) -> Option<&'static str> {
         if self.delayed_until_ms > cx.now_ms {
             return Some("initial rebalance delay");
         }
         let interval_ms = i64::from(cx.config.streams.of(&self.group_id).assignment_interval_ms);
         let last_ms = self.state.target_epoch.map(|epoch| epoch.timestamp_ms).filter(|at_ms| *at_ms != 0)?;
-        // Another broker's clock may have been ahead.
+        // The range excludes future timestamps, because the previous coordinator's clock may have been ahead.
         (0..interval_ms)
             .contains(&cx.time_of_day_ms().saturating_sub(last_ms))
             .then_some("assignment interval")
     }
 
-    /// Whether a member is ready to take over a task that it has warmed up. An assignment that had to be delayed would
-    /// have members pause.
+    /// Returns whether a member can take over a warmed-up task now. Returns false while assignment is
+    /// delayed, because a delayed assignment would pause members.
     pub(super) fn has_warmed_up(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let config = cx.config.streams.of(&self.group_id);
         let progress = self.sessions.get(id).and_then(|session| session.progress.as_deref());
@@ -105,14 +105,14 @@ impl<R> Group<R> {
             && self.delay(cx).is_none()
     }
 
-    /// Whether a member has had two turns to tell its offsets since it was given a task to warm up.
+    /// Returns whether two offset reporting intervals have passed since the member got a warm-up task.
     fn is_overdue(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let interval_ms = i64::from(cx.config.streams.of(&self.group_id).task_offset_interval_ms);
         let since_ms = self.sessions.get(id).map_or(cx.now_ms, |session| session.warming_since_ms);
         cx.now_ms.saturating_sub(since_ms) >= 2 * interval_ms
     }
 
-    /// Has tasks assigned, if they must be and nothing delays that.
+    /// Starts the assignor if the target assignment is outdated and no delay applies.
     pub(super) fn assign(&mut self, offsets: &Offsets, records: &mut Vec<Record>, cx: &mut Context<'_, R>) {
         let epoch = self.state.epoch();
         if self.assigning.is_some() || epoch <= self.state.target_epoch() || self.delay(cx).is_some() {
@@ -144,13 +144,13 @@ impl<R> Group<R> {
         cx.out.events.push(Event::Work(Work::AssignTasks(work)));
     }
 
-    /// The assignor is done. What it was to do for another life of the group means nothing to this one.
+    /// Applies the assignor's result. Ignores a result from a discarded job or an earlier instance of the group.
     pub(crate) fn assigned(&mut self, done: Assigned, offsets: &Offsets, cx: &mut Context<'_, R>) {
         if self.assigning.take_if(|work| Arc::ptr_eq(work, &done.work)).is_none() {
             return;
         }
         let targets = done.work.members.iter().zip(done.targets).map(|(member, target)| {
-            // A static member may have come back under another id meanwhile.
+            // A static member may have rejoined with another member id meanwhile.
             let holder =
                 member.instance_id.as_ref().and_then(|name| self.state.static_member(name, &member.id));
             (holder.map_or(&member.id, |(id, _)| id).clone(), target)

@@ -1,16 +1,20 @@
-//! The sticky assignor. Members' numbers of active tasks differ by one at most; within that a task stays where it is, else
-//! goes where its state is, else to the member that has least to do. No process has a task twice.
+//! The sticky task assignor.
+//!
+//! Active task counts differ by at most 1 between members. Within that limit, a task prefers its current
+//! member, then a member that has its state, then the least-loaded member. No process gets the same task
+//! twice.
 
 use std::cmp::Reverse;
 
 use super::assignment::Candidate;
 use crate::groups::log::streams::{Role, Task, Tasks};
 
-/// What each member is to have. `tasks` are in order, each with whether it has state.
+/// Computes the target assignments. `tasks` is sorted, and the flag marks stateful tasks.
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut board = Board::new(members);
     let mut jobs = jobs(tasks, members);
-    // Members that have too many give up the last ones: those whose state a new member brings, then some of each subtopology.
+    // Overloaded members lose the tasks that sort last: first those whose state a new member has, then some
+    // of each subtopology.
     let is_new = |seat: usize| members.get(seat).is_some_and(|member| member.target.is_empty());
     let rank = |job: &Job<'_>| (job.holders.iter().any(|(.., seat)| is_new(*seat)), job.task.partition);
     let mut order: Vec<((bool, i32), usize)> = jobs.iter().map(rank).zip(0..).collect();
@@ -40,24 +44,24 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_repl
     board.seats.into_iter().map(|seat| seat.tasks).collect()
 }
 
-/// A task while it is placed.
+/// A task that is being placed.
 struct Job<'a> {
     task: &'a Task,
     has_state: bool,
-    /// Members that have its state, the best first.
+    /// The members that have its state, best candidate first.
     holders: Vec<(Claim, Reverse<i64>, usize)>,
-    /// The processes that have it by now.
+    /// The processes that it has been assigned to so far.
     processes: Vec<usize>,
 }
 
-/// Why a member should have a task, the best reason first.
+/// A member's claim to a task, strongest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
-    /// It was chosen to take the task over.
+    /// The member was chosen to take over the task.
     Warmup,
     Active,
     Standby,
-    /// It has told of state on its disk.
+    /// The member reported state on its disk.
     Disk,
 }
 
@@ -87,13 +91,13 @@ fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<Job<'a>> {
     jobs
 }
 
-/// The members, and what they have by now.
+/// The assignor's working state: the members and their tasks so far.
 struct Board {
     seats: Vec<Seat>,
     processes: Vec<Process>,
-    /// How many tasks each member may have.
+    /// The base number of tasks per member.
     share: usize,
-    /// How many members may still get one more.
+    /// The number of members that may still get one extra task.
     spare: usize,
 }
 
@@ -125,14 +129,15 @@ impl Board {
         Self { seats, processes, share: 0, spare: 0 }
     }
 
-    /// There will be so many tasks in all.
+    /// Sets the per-member quota for `total` tasks.
     fn set_quota(&mut self, total: usize) {
         self.share = total.checked_div(self.seats.len()).unwrap_or(0);
         let above = self.seats.iter().filter(|seat| seat.tasks.len() > self.share).count();
         self.spare = total.checked_rem(self.seats.len()).unwrap_or(0).saturating_sub(above);
     }
 
-    /// Gives a task to the first member that has its state, and room. Without `takes_copies` only its last place will do.
+    /// Assigns a task to the first member under quota that has its state. Standby and on-disk state count
+    /// only with `takes_copies`.
     fn place_with_state(&mut self, job: &mut Job<'_>, role: Role, takes_copies: bool) -> bool {
         let fits = |seat: &Seat| {
             let count = seat.tasks.len();
@@ -144,7 +149,8 @@ impl Board {
         self.place(job, role, seat)
     }
 
-    /// Gives a task to the member with the fewest, in the process with the fewest for each thread.
+    /// Assigns a task to the member with the fewest tasks. Ties go to the process with the fewest tasks per
+    /// thread.
     fn place_anywhere(&mut self, job: &mut Job<'_>, role: Role) -> bool {
         let load = |seat: &Seat| {
             let process = self.processes.get(seat.process);
@@ -155,7 +161,7 @@ impl Board {
         self.place(job, role, seat)
     }
 
-    /// Says whether there was such a member.
+    /// Assigns a task to a member. Returns false if there is no such member.
     fn place(&mut self, job: &mut Job<'_>, role: Role, seat: Option<usize>) -> bool {
         let Some(seat) = seat.and_then(|index| self.seats.get_mut(index)) else { return false };
         if seat.tasks.len() == self.share {

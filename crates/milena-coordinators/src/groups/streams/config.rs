@@ -2,20 +2,20 @@ use std::collections::HashMap;
 
 use crate::groups::log::streams::Pairs;
 
-/// Settings of Streams groups, with Kafka's defaults.
+/// The configuration of Streams groups, with Kafka's defaults.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// `group.streams.max.size`: members of one group.
+    /// `group.streams.max.size`: the maximum number of members per group.
     pub max_size: usize,
     /// Whether `group.streams.topology.description.plugin.class` is set.
     pub keeps_descriptions: bool,
-    /// Of groups that have no settings of their own.
+    /// The config of groups without overrides.
     pub defaults: GroupConfig,
-    /// Of those that have, by group id.
+    /// Per-group overrides, by group id.
     pub by_group: HashMap<String, GroupConfig>,
 }
 
-/// What can be set for one group.
+/// The config of one Streams group.
 #[derive(Debug, Clone)]
 pub struct GroupConfig {
     /// `streams.session.timeout.ms`.
@@ -45,7 +45,7 @@ impl Config {
 }
 
 impl GroupConfig {
-    /// Those whose change begins an epoch, as Kafka writes them to the log.
+    /// Returns the config values whose change bumps the group epoch, as Kafka writes them to the log.
     pub(super) fn assignor_settings(&self) -> Pairs {
         let mut settings = vec![("num.standby.replicas".to_owned(), self.standby_replicas.to_string())];
         if !self.rack_tags.is_empty() {

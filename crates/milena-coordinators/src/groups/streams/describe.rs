@@ -1,4 +1,4 @@
-//! What people and admin clients see of a group.
+//! Group descriptions for admin clients.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::groups::consumer::Refusal;
 use crate::groups::log::streams::MemberState;
 
 impl<R> Group<R> {
-    /// Kafka's name of the group's state.
+    /// Returns Kafka's name for the group's state.
     #[must_use]
     pub fn state_name(&self) -> &'static str {
         let target_epoch = self.state.target_epoch();
@@ -28,7 +28,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// The group as StreamsGroupDescribe shows it.
+    /// Describes the group for StreamsGroupDescribe.
     pub(crate) fn describe(&self) -> Description {
         let members = self.state.members.iter().map(|(id, member)| {
             let progress = self.sessions.get(id).and_then(|session| session.progress.as_deref());
@@ -63,7 +63,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Keeps what a member says of the topology's processors.
+    /// Stores the topology description that a member sent.
     pub(crate) fn keep_description(
         &mut self,
         member_id: &str,

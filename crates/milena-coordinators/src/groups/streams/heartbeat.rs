@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat. Nothing changes before a request is known to be taken.
+//! StreamsGroupHeartbeat. A request is fully validated before it changes any state.
 
 use std::sync::Arc;
 
@@ -17,12 +17,13 @@ use crate::groups::log::streams::{
 };
 use crate::groups::offsets::Offsets;
 
-/// A new topic's partitions may appear in several steps, and a wrong number of them ends the application. So long they are
-/// waited for.
+/// How long to wait for all partitions of a new topic. They may appear in several steps, and reporting a
+/// wrong partition count would shut down the application.
 const PARTITIONS_WAIT_MS: i64 = 10_000;
 
 impl<R> Group<R> {
-    /// Takes a heartbeat. It is answered when there are targets, and what it rests on is committed.
+    /// Handles a heartbeat. Responds once the target assignment is ready and the group's records are
+    /// committed.
     pub(crate) fn heartbeat(
         &mut self,
         request: HeartbeatRequest,
@@ -41,7 +42,7 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, Response::StreamsHeartbeat(response));
     }
 
-    /// Whether the group would take a member's heartbeat.
+    /// Checks whether the group would accept the heartbeat.
     pub(crate) fn check_heartbeat(
         &self,
         request: &HeartbeatRequest,
@@ -77,7 +78,7 @@ impl<R> Group<R> {
         if let Some(instance_id) = instance_id
             && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
         {
-            // Under its own id it has missed the answer to its first heartbeat, or was told to join again.
+            // The same member id means that the member missed its first response or was told to rejoin.
             if member.current.epoch == AWAY || **holder == **member_id {
                 return Ok(());
             }
@@ -95,7 +96,7 @@ impl<R> Group<R> {
         Ok(())
     }
 
-    /// The member that a request is of, unless it joins.
+    /// Returns the member that sent a request other than a join.
     fn member_of(&self, request: &HeartbeatRequest) -> Result<&Member, Refusal> {
         let member_id = &request.member_id;
         let Some(instance_id) = &request.instance_id else { return self.member(member_id) };
@@ -120,7 +121,7 @@ impl<R> Group<R> {
         })
     }
 
-    /// The first member's topology stays the group's.
+    /// Returns the topology to use. The first member's topology stays in effect.
     fn topology_for(&self, request: &HeartbeatRequest) -> Result<Arc<Topology>, Refusal> {
         match (&self.state.topology, &request.topology) {
             (Some(own), Some(brought)) if brought.epoch >= own.epoch && brought != own => {
@@ -178,7 +179,7 @@ impl<R> Group<R> {
         self.answer_with_targets(waiting, records, cx);
     }
 
-    /// A static member that comes back, under its old id or another one, takes over what it had.
+    /// Restores the assignment of a static member that rejoins with its old or a new member id.
     fn bring_back_static_member(
         &mut self,
         request: &HeartbeatRequest,
@@ -205,17 +206,17 @@ impl<R> Group<R> {
             self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
         }
         if request.member_epoch == AWAY {
-            // It runs nothing any more, so there is nothing that it could still give up.
+            // The member has stopped all tasks, so no revocation is outstanding.
             (current.epoch, current.revoking) = (AWAY, HeldTasks::new());
             current.assigned.values_mut().for_each(|since| *since = JOINING);
             let mut records = Vec::new();
             self.put(StreamsRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
-            // From now on it has a whole session to come back.
+            // The member has a full session timeout to return.
             self.touch(&id, cx);
             self.expect_revocation(&id, cx);
         } else {
-            self.remove_members(&[(id, "it left")], cx);
+            self.remove_members(&[(id, "left the group")], cx);
         }
         let HeartbeatRequest { member_id, member_epoch, .. } = request;
         Ok(Box::new(Heartbeat { member_id, member_epoch, ..Heartbeat::default() }))
@@ -223,7 +224,8 @@ impl<R> Group<R> {
 }
 
 impl MemberMetadata {
-    /// Whether the change from `last` begins an epoch. A static member may restart elsewhere and disturb no other.
+    /// Returns whether the change from `last` bumps the group epoch. A static member may restart on another
+    /// host without a bump.
     fn matters_beside(&self, last: &Self) -> bool {
         match self.instance_id {
             None => self != last,
@@ -236,10 +238,10 @@ impl MemberMetadata {
 }
 
 impl Member {
-    /// Whether a member may go on from the epoch that it names, with what it says that it has.
+    /// Checks the member epoch of a request, taking the reported tasks into account.
     fn check_epoch(&self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         let (named, own) = (request.member_epoch, self.current.epoch);
-        // The answer that told of the new epoch may have been lost.
+        // The response with the new epoch may have been lost.
         let has_missed_one = || {
             named < own
                 && named == self.current.previous_epoch

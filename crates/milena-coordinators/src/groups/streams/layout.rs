@@ -1,6 +1,6 @@
-//! What a topology comes to with the topics that there are: partitions of internal topics, and numbers of tasks.
+//! Resolves a topology against the existing topics: partition counts of internal topics, and task counts.
 //!
-//! Kafka Streams shows the texts to people, so they are Kafka's.
+//! Kafka Streams shows the messages to users, so they match Kafka's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,38 +10,40 @@ use crate::groups::Error;
 use crate::groups::consumer::{KnownTopics, Refusal, Topics};
 use crate::groups::log::streams::{CopartitionGroup, InternalTopic, Subtopology, Task, Topology};
 
-/// Topics that a text names before it counts the rest.
+/// Maximum number of topics listed by name in a message.
 const NAMED_TOPICS: usize = 3;
 
-/// A topology, and the topics at one moment.
+/// A topology resolved against a topic snapshot.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) topology: Arc<Topology>,
-    /// Of the topics that it goes by.
+    /// The version of the topic snapshot.
     pub(super) topics_version: u64,
-    /// Changes when a topic of the topology comes, goes, or gets more partitions.
+    /// A hash that changes when a topic of the topology is created, deleted or expanded.
     pub(super) hash: i64,
-    /// Of each topic of the topology that exists.
+    /// The partition count of each existing topic of the topology.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// Why no tasks are assigned.
+    /// The reason why tasks cannot be assigned, if any.
     pub(super) trouble: Option<Status>,
-    /// Internal topics to make, with their numbers of partitions.
+    /// Internal topics to create, with their partition counts.
     pub(super) missing: Vec<InternalTopic>,
 }
 
 enum Trouble {
-    /// Changes of topics can mend it.
+    /// A problem that topic changes can fix.
     Topics(StatusCode, String),
-    /// None can.
+    /// The topology itself is invalid.
     Topology(String),
 }
 
-/// Numbers of partitions by topic.
+/// Partition counts by topic.
 type Counts = BTreeMap<String, i32>;
 
 impl Layout {
+    /// Resolves `topology` against the known topics.
+    ///
     /// # Errors
-    /// No topics would fit the topology.
+    /// The topology is invalid, regardless of which topics exist.
     pub(super) fn new(topology: Arc<Topology>, known: &KnownTopics) -> Result<Self, Refusal> {
         let (partitions, hash) = look_up(&topology, &*known.topics);
         let status = |code, detail| Some(Status { code, detail });
@@ -69,7 +71,7 @@ impl Layout {
         self.trouble.is_none()
     }
 
-    /// Whether a topic that is missing here has come with some of its partitions only.
+    /// Returns whether a missing topic now exists with only some of its partitions.
     pub(super) fn is_partly_made(&self, topics: &dyn Topics) -> bool {
         let is_short = |wanted: &InternalTopic| {
             topics.topic(&wanted.name).is_some_and(|found| found.partitions < wanted.partitions)
@@ -77,12 +79,12 @@ impl Layout {
         self.missing.iter().any(is_short)
     }
 
-    /// How many tasks a subtopology has, once all topics are there.
+    /// Returns the task count of a subtopology, once all topics exist.
     pub(super) fn task_count(&self, part: &Subtopology) -> i32 {
         part.inputs().filter_map(|topic| self.partitions.get(topic).copied()).max().unwrap_or(0)
     }
 
-    /// All tasks in order, each with whether it has state.
+    /// Returns all tasks in sorted order, each with a flag that marks it as stateful.
     pub(super) fn tasks(&self) -> Vec<(Task, bool)> {
         let mut tasks = Vec::new();
         for part in &self.topology.subtopologies {
@@ -93,7 +95,7 @@ impl Layout {
         tasks
     }
 
-    /// Whether a member can have this task.
+    /// Checks that the task exists in the topology.
     pub(super) fn check_task(&self, task: &Task) -> Result<(), Refusal> {
         let Task { subtopology: id, partition } = task;
         let message = match self.topology.subtopology(id).map(|part| self.task_count(part)) {
@@ -107,10 +109,10 @@ impl Layout {
     }
 }
 
-/// The partitions of the topics that exist, and their hash.
+/// Returns the partition counts of the existing topics, and their hash.
 fn look_up(topology: &Topology, topics: &dyn Topics) -> (Counts, i64) {
     let mut partitions = Counts::new();
-    // FNV-1a: the same in every release, for the log keeps it.
+    // FNV-1a. The hash is persisted, so it must be the same in every release.
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for name in topology.topics() {
         let Some(topic) = topics.topic(name) else { continue };
@@ -160,13 +162,14 @@ fn missing_internal_topics(topology: &Topology, existing: &Counts) -> Result<Vec
         }
     }
     if all_tasks > MAX_TASKS {
-        let message = format!("The topology has {all_tasks} tasks, and a group can have {MAX_TASKS}.");
+        let message = format!("The topology has {all_tasks} tasks, but the limit is {MAX_TASKS}.");
         return Err(Trouble::Topology(message));
     }
     Ok(missing)
 }
 
-/// A repartition topic has the partitions that the application names, else as many as the widest topic that feeds it.
+/// Returns the partition count of each repartition topic: the configured count, or else the maximum of its
+/// upstream topics.
 fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts, Trouble> {
     let failed = |why: &str| {
         Err(Trouble::Topology(format!(
@@ -183,7 +186,8 @@ fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts
         counts.insert(topic.name.clone(), topic.partitions);
     }
     let mut open: Vec<&Subtopology> = parts.iter().collect();
-    // The order can matter. Kafka Streams goes by its subtopologies' numbers where it makes these topics itself.
+    // The order can affect the result. Sort numerically, as Kafka Streams does when it creates these topics
+    // itself.
     open.sort_unstable_by(|one, other| (one.id.len(), &one.id).cmp(&(other.id.len(), &other.id)));
     while !open.is_empty() {
         let before = open.len();
@@ -210,7 +214,7 @@ fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts
     Ok(counts)
 }
 
-/// Gives the repartition topics of a join the partitions of its other topics.
+/// Gives the repartition topics of a join the same partition count as its other topics.
 fn copartition(
     part: &Subtopology,
     group: &CopartitionGroup,
@@ -219,7 +223,7 @@ fn copartition(
 ) -> Result<(), Trouble> {
     let unknown = || {
         Trouble::Topology(format!(
-            "A copartition group of subtopology {} names a topic that it lacks.",
+            "A copartition group of subtopology {} has an invalid topic index.",
             part.id
         ))
     };
@@ -235,7 +239,7 @@ fn copartition(
         repartitioned.insert(topic.name.clone(), count(&topic.name));
         fixed.extend((topic.partitions != 0).then(|| (topic.name.clone(), count(&topic.name))));
     }
-    // The user's topics decide, then numbers that the application names, then the widest.
+    // Source topics take precedence, then configured counts, then the largest count.
     let (binding, shown) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
     let Some(wanted) = binding.values().next().or(repartitioned.values().max()).copied() else {
         return Ok(());

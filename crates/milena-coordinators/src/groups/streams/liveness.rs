@@ -1,4 +1,4 @@
-//! Members that are not heard of, or do not give up what they have to.
+//! Removal of members that miss a session or revocation deadline.
 
 use std::sync::Arc;
 
@@ -11,26 +11,26 @@ use crate::groups::effects::Event;
 use crate::groups::log::streams::{MemberState, StreamsRecord};
 use crate::groups::log::{Record, TargetEpoch};
 
-/// A deadline that never comes.
+/// A deadline that never expires.
 pub(super) const NEVER: i64 = i64::MAX;
 
-/// What is known of a member besides its records.
+/// The in-memory state of a member.
 #[derive(Debug)]
 pub(super) struct Session {
-    /// When it is given up unless it is heard of.
+    /// Deadline for the next heartbeat.
     expires_ms: i64,
-    /// When it is given up unless it has given up tasks.
+    /// Deadline for revoking tasks.
     revocation_ms: i64,
-    /// Whether it is known from the log alone.
+    /// Whether the member was loaded from the log and has had no response from this coordinator.
     is_loaded: bool,
-    /// Nothing for a client that tells no offsets.
+    /// The reported task offsets, or `None` if the client sends none.
     pub(super) progress: Option<Arc<Progress>>,
-    /// When it was last given a task to warm up.
+    /// When the member last got a warm-up task.
     pub(super) warming_since_ms: i64,
 }
 
 impl Session {
-    /// Takes over the offsets of a heartbeat.
+    /// Stores the task offsets of a heartbeat.
     pub(super) fn report(&mut self, offsets: Option<TaskOffsets>, end_offsets: Option<TaskOffsets>) {
         if let Some(offsets) = offsets {
             Arc::make_mut(self.progress.get_or_insert_default()).offsets = offsets;
@@ -40,31 +40,31 @@ impl Session {
         }
     }
 
-    /// Whether the member is answered for the first time since the log was read.
+    /// Returns true once, for the member's first response after the log was loaded.
     pub(super) fn take_loaded(&mut self) -> bool {
         std::mem::take(&mut self.is_loaded)
     }
 
     fn deadline(&self) -> (i64, &'static str) {
         match self.expires_ms <= self.revocation_ms {
-            true => (self.expires_ms, "its session has ended"),
-            false => (self.revocation_ms, "it did not give up tasks in time"),
+            true => (self.expires_ms, "session timed out"),
+            false => (self.revocation_ms, "did not revoke tasks in time"),
         }
     }
 }
 
 impl<R> Group<R> {
-    /// When [`Self::tick`] is next of use.
+    /// Returns when [`Self::tick`] must run next.
     pub(crate) fn wake_at_ms(&self) -> i64 {
         self.wake_at_ms
     }
 
-    /// Makes sure that the group is looked after at `deadline_ms`.
+    /// Schedules a tick no later than `deadline_ms`.
     pub(super) fn arm(&mut self, deadline_ms: i64) {
         self.wake_at_ms = self.wake_at_ms.min(deadline_ms);
     }
 
-    /// A member has been heard of: its session begins anew.
+    /// Renews a member's session.
     pub(super) fn touch(&mut self, id: &Arc<str>, cx: &Context<'_, R>) -> &mut Session {
         let timeout_ms = cx.config.streams.of(&self.group_id).session_timeout_ms;
         let expires_ms = cx.now_ms.saturating_add(i64::from(timeout_ms));
@@ -80,7 +80,7 @@ impl<R> Group<R> {
         session
     }
 
-    /// A member that is to give up tasks has its rebalance timeout for that.
+    /// Gives a member its rebalance timeout to revoke tasks.
     pub(super) fn expect_revocation(&mut self, id: &str, cx: &Context<'_, R>) {
         let (Some(member), Some(session)) = (self.state.members.get(id), self.sessions.get_mut(id)) else {
             return;
@@ -92,7 +92,7 @@ impl<R> Group<R> {
         self.arm(deadline_ms);
     }
 
-    /// The log has been read: members have a whole session to find this coordinator.
+    /// Finishes loading, and gives every member a full session timeout to find this coordinator.
     pub(crate) fn loaded(&mut self, cx: &Context<'_, R>) {
         let members: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
         for id in members {
@@ -101,7 +101,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Does what is due.
+    /// Handles expired deadlines.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_, R>) {
         let deadlines = self.sessions.iter().map(|(id, session)| (id, session.deadline()));
         let due = deadlines.filter(|(_, (at_ms, _))| *at_ms <= cx.now_ms);
@@ -113,7 +113,7 @@ impl<R> Group<R> {
         self.wake_at_ms = sessions.chain(waiting).min().unwrap_or(NEVER);
     }
 
-    /// Takes members out of the group. The next heartbeat of another has their tasks assigned.
+    /// Removes members. The next heartbeat of another member triggers the reassignment of their tasks.
     pub(super) fn remove_members(&mut self, members: &[(Arc<str>, &'static str)], cx: &mut Context<'_, R>) {
         if members.is_empty() {
             return;
@@ -131,14 +131,14 @@ impl<R> Group<R> {
             let epoch = TargetEpoch { epoch: self.state.epoch(), timestamp_ms: 0 };
             self.put(StreamsRecord::TargetEpoch(Some(epoch)), &mut records);
             (self.assigning, self.shutdown_by) = (None, None);
-            // The application may come back with other settings.
+            // The application may restart with a different config.
             (self.description_due_ms, self.description_wait_ms) = (i64::MIN, 0);
         }
         self.write(records, cx);
         self.answer_waiting(cx);
     }
 
-    /// Takes back what the log says of a member.
+    /// Removes a member and adds its tombstones to `records`.
     pub(super) fn forget_member(&mut self, id: &Arc<str>, records: &mut Vec<Record>) {
         self.sessions.remove(id);
         self.put(StreamsRecord::Current(id.clone(), None), records);

@@ -1,4 +1,4 @@
-//! What a group has to say about its offsets.
+//! The group's rules for validating offset requests and expiring offsets.
 
 use super::Group;
 use super::state::Member;
@@ -7,26 +7,26 @@ use crate::groups::log::streams::{Role, Task};
 use crate::groups::offsets::{CommitRequest, CommitTopic, ExpiryBase};
 
 impl<R> Group<R> {
-    /// Whether this client may commit these offsets now.
+    /// Checks whether the client may commit these offsets now.
     ///
     /// # Errors
-    /// It is no member, or does not run their tasks in the epoch that it names.
+    /// The client is not a member, or did not run these tasks in the request's epoch.
     pub(crate) fn validate_commit(&self, request: &CommitRequest, in_transaction: bool) -> Result<(), Error> {
         if self.is_dead {
             return Err(Error::CoordinatorNotAvailable);
         }
-        // An administrator, or an older producer, which its transaction alone fences.
+        // An admin client, or an older producer that is fenced only by its transaction.
         if (request.generation_id < 0 && self.is_empty()) || (in_transaction && !request.names_member()) {
             return Ok(());
         }
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
         let (named, own) = (request.generation_id, member.current.epoch);
-        // The member's epoch may have risen since the request left it.
+        // The member epoch may have been bumped while the request was in flight.
         let has_all = || request.topics.iter().all(|topic| self.has_run(member, topic, named));
         if named == own || (named < own && has_all()) { Ok(()) } else { Err(Error::StaleMemberEpoch) }
     }
 
-    /// Whether a member runs the tasks of these partitions, and did in that epoch.
+    /// Returns whether the member runs the tasks of these partitions and already ran them in `epoch`.
     fn has_run(&self, member: &Member, topic: &CommitTopic, epoch: i32) -> bool {
         let part = self.state.topology.as_ref().and_then(|topology| topology.reader_of(&topic.name));
         topic.partitions.iter().all(|one| {
@@ -37,15 +37,15 @@ impl<R> Group<R> {
         })
     }
 
-    /// Whether this is a member, which has epochs and no generations.
+    /// Returns whether the id belongs to a member. All Streams members use epochs instead of generations.
     pub(crate) fn has_epochs(&self, member_id: &str) -> bool {
         self.state.members.contains_key(member_id)
     }
 
-    /// Whether a client that says which member it is may hear the offsets.
+    /// Validates the member id and epoch of an OffsetFetch, if it has them.
     ///
     /// # Errors
-    /// It is no member, or not in this epoch.
+    /// The client is not a member, or its epoch is not current.
     pub(crate) fn validate_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), Error> {
         if member_id.is_none_or(str::is_empty) && member_epoch < 0 {
             return Ok(());
@@ -54,29 +54,29 @@ impl<R> Group<R> {
         if member_epoch == member.current.epoch { Ok(()) } else { Err(Error::StaleMemberEpoch) }
     }
 
-    /// Whether offsets of the group may be deleted.
+    /// Checks whether the group's offsets may be deleted.
     ///
     /// # Errors
-    /// The group is gone.
+    /// The group is already deleted.
     pub(crate) fn validate_delete_offsets(&self) -> Result<(), Error> {
         if self.is_dead { Err(Error::GroupIdNotFound) } else { Ok(()) }
     }
 
-    /// Whether the group may be deleted.
+    /// Checks whether the group may be deleted.
     ///
     /// # Errors
-    /// The group has members, or is gone.
+    /// The group has members or is already deleted.
     pub(crate) fn validate_delete(&self) -> Result<(), Error> {
         self.validate_delete_offsets()?;
         if self.is_empty() { Ok(()) } else { Err(Error::NonEmptyGroup) }
     }
 
-    /// From when on the group's offsets age; nothing while they must not.
+    /// Returns the start of the offset retention period, or `None` while offsets must not expire.
     pub(crate) fn expiry_base(&self) -> Option<ExpiryBase> {
         (!self.is_dead).then_some(ExpiryBase::Commit)
     }
 
-    /// Whether members read a topic.
+    /// Returns whether the group has members and its topology reads `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.state.topology.as_ref().is_some_and(|all| all.reader_of(topic).is_some())
     }

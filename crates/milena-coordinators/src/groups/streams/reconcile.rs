@@ -1,24 +1,25 @@
-//! One member's way from what it has to its target: first it gives tasks up, then it gets those that no other holds.
+//! Reconciliation of a member's tasks with its target: it first revokes tasks, then gets those that no other
+//! member holds.
 //!
-//! A task that only changes its role stays open at the member all along, so that state in memory is not read anew.
+//! A task that only changes its role stays open on the member, so that in-memory state is not restored again.
 
 use crate::groups::log::streams::{CurrentTasks, HeldTasks, MemberState, Role, Task, Tasks};
 
-/// What a member's next step depends on.
+/// The inputs of one reconciliation step.
 pub(super) struct Step<'a> {
     pub(super) target_epoch: i32,
     pub(super) target: &'a Tasks,
-    /// What the member says that it has.
+    /// The tasks that the member reports as owned.
     pub(super) owned: Option<&'a Tasks>,
-    /// Whether other members keep it from having a task in a role.
+    /// Whether another member blocks the task in the given role.
     pub(super) is_held: &'a dyn Fn(Role, &Task) -> bool,
 }
 
-/// The member has to join again.
+/// The member must rejoin.
 pub(super) struct Fenced;
 
 impl Step<'_> {
-    /// What the member has afterwards; nothing if that is what it has now.
+    /// Returns the member's next assignment, or `None` if it is unchanged.
     pub(super) fn take(&self, current: &CurrentTasks) -> Result<Option<CurrentTasks>, Fenced> {
         let epoch = match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => return Ok(None),
@@ -36,12 +37,12 @@ impl Step<'_> {
         self.owned.is_none_or(|owned| tasks.keys().any(|task| owned.contains(task)))
     }
 
-    /// `epoch`: the member's while it gives tasks up.
+    /// Moves the assignment toward the target. `epoch` is the member epoch to use while it revokes tasks.
     fn advance(&self, current: &CurrentTasks, epoch: i32) -> CurrentTasks {
         let (mut assigned, mut revoking) = (HeldTasks::new(), HeldTasks::new());
         let is_wanted = |role, task: &Task| self.target.contains(&(role, task.clone()));
         for ((role, task), since) in &current.assigned {
-            // A copy of the state is kept until the task runs here.
+            // Keep a standby or warm-up task until it becomes active on this member.
             if is_wanted(*role, task) || is_wanted(Role::Active, task) {
                 assigned.insert((*role, task.clone()), *since);
                 continue;

@@ -10,61 +10,62 @@ use crate::groups::log::streams::{
     Endpoint, InternalTopic, MemberMetadata, Pairs, Role, Task, Tasks, Topology,
 };
 
-/// Tasks of one group. Those of one member have to fit into a record, and so do the next two.
+/// Maximum number of tasks per group. One member's tasks must fit in a record, as must the topology and the
+/// tags below.
 pub const MAX_TASKS: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
-/// The time that a topology takes may grow with the square of this.
+/// Maximum number of subtopologies, because resolving a topology can take quadratic time.
 const MAX_SUBTOPOLOGIES: usize = 2_000;
-/// Kafka Streams numbers its subtopologies.
+/// Maximum size of a subtopology id. Kafka Streams uses numbers.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 
-/// For each task a sum over its changelogs.
+/// For each task, the sum of the offsets of its changelogs.
 pub type TaskOffsets = BTreeMap<Task, i64>;
 
-/// StreamsGroupHeartbeat, versions 0 and 1. What has not changed since the last one is left out.
+/// StreamsGroupHeartbeat, versions 0 and 1. Fields that are unchanged since the last heartbeat are omitted.
 #[derive(Debug, Clone, Default)]
 pub struct HeartbeatRequest {
     /// The version of the request.
     pub version: i16,
-    /// The group, which is the application's id.
+    /// The group id, which is the application id.
     pub group_id: String,
-    /// The member's id, which it chooses itself.
+    /// The client-generated member id.
     pub member_id: String,
-    /// As in the consumer protocol.
+    /// The member epoch, with the same special values as in the consumer protocol.
     pub member_epoch: i32,
     /// The epoch of the endpoints that the member knows.
     pub endpoints_epoch: i32,
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// Where the member runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
-    /// How long the member may take to give tasks up, in milliseconds.
+    /// Time allowed for revoking tasks, in milliseconds.
     pub rebalance_timeout_ms: Option<i32>,
-    /// What a member that joins runs.
+    /// The topology, sent only on join.
     pub topology: Option<Arc<Topology>>,
-    /// What it has, in the order of [`Role::ALL`].
+    /// The owned tasks per role, in the order of [`Role::ALL`].
     pub owned: [Option<Vec<Task>>; 3],
-    /// The process that it is a thread of.
+    /// The id of the member's process.
     pub process_id: Option<String>,
-    /// Where it answers interactive queries.
+    /// The endpoint for interactive queries.
     pub endpoint: Option<Endpoint>,
-    /// Its `client.tag.*` settings, by key.
+    /// The member's `client.tag.*` config, by key.
     pub tags: Option<Pairs>,
-    /// How far its state has come, of tasks that it does not run.
+    /// The changelog offsets of the member's local state, for tasks that it does not run.
     pub offsets: Option<TaskOffsets>,
-    /// How far their changelogs go.
+    /// The changelog end offsets of those tasks.
     pub end_offsets: Option<TaskOffsets>,
-    /// Whether the whole application is to stop.
+    /// Whether the member requests an application shutdown.
     pub shutdown: bool,
     /// The client id in the request's header.
     pub client_id: String,
-    /// The client's address, as it is shown to people.
+    /// The client's address, for display.
     pub client_host: String,
 }
 
 impl HeartbeatRequest {
-    /// Whether any group could take the request. The messages are Kafka's.
+    /// Validates the request, independent of group state. The messages match Kafka's.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let is_blank = |text: &str| text.trim().is_empty();
         let joins = self.member_epoch == JOINING;
@@ -94,7 +95,7 @@ impl HeartbeatRequest {
                 "If one task-type is non-null, all must be non-null.",
             ),
             (!joins && self.topology.is_some(), "Topology can only be provided when (re-)joining."),
-            (lists.iter().flatten().any(|count| *count > MAX_TASKS), "The member names too many tasks."),
+            (lists.iter().flatten().any(|count| *count > MAX_TASKS), "The member reports too many tasks."),
             (self.has_long_text(), "An id, the endpoint or the client tags are too long."),
         ];
         if let Some((_, message)) = wrong.into_iter().find(|(is_wrong, _)| *is_wrong) {
@@ -118,7 +119,7 @@ impl HeartbeatRequest {
             || tag_bytes > MAX_TAG_BYTES
     }
 
-    /// What the member has, if it says so.
+    /// Returns the owned tasks, if the request includes them.
     pub(super) fn owned_tasks(&self) -> Option<Tasks> {
         let mut tasks = Tasks::new();
         for (role, list) in Role::ALL.into_iter().zip(&self.owned) {
@@ -127,7 +128,7 @@ impl HeartbeatRequest {
         Some(tasks)
     }
 
-    /// What the member says about itself now; what it leaves out is as it was.
+    /// Returns the member's updated metadata. Omitted fields keep their previous values.
     pub(super) fn metadata(&self, last: &MemberMetadata) -> MemberMetadata {
         let joins = self.member_epoch == JOINING;
         MemberMetadata {
@@ -157,7 +158,7 @@ fn check_topology(topology: &Topology) -> Result<(), Refusal> {
         return refuse(format!("The id of a subtopology has more than {MAX_SUBTOPOLOGY_ID_BYTES} bytes."));
     }
     if let Some((part, _)) = parts.iter().zip(parts.iter().skip(1)).find(|(one, next)| one.id == next.id) {
-        return refuse(format!("Subtopology {} is named more than once.", part.id));
+        return refuse(format!("Subtopology {} is defined more than once.", part.id));
     }
     if parts.len() > MAX_SUBTOPOLOGIES
         || !topology.encode().is_ok_and(|bytes| bytes.len() <= MAX_TOPOLOGY_BYTES)
@@ -170,90 +171,90 @@ fn check_topology(topology: &Topology) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The answer to StreamsGroupHeartbeat.
+/// The StreamsGroupHeartbeat response.
 pub type HeartbeatResponse = Result<Box<Heartbeat>, Refusal>;
 
-/// What a member is told. One that has left gets its id and epoch alone.
+/// A successful heartbeat response. A member that has left gets only its id and epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Heartbeat {
     /// The member's id.
     pub member_id: String,
-    /// The epoch that it is in now.
+    /// The member's new epoch.
     pub member_epoch: i32,
-    /// When to send the next heartbeat, in milliseconds.
+    /// The heartbeat interval, in milliseconds.
     pub interval_ms: i32,
-    /// How often to tell the offsets of its tasks, in milliseconds.
+    /// The interval for reporting task offsets, in milliseconds.
     pub task_offset_interval_ms: i32,
-    /// How far a warm-up task may be behind to be taken over.
+    /// The maximum lag at which a warm-up task can become active.
     pub acceptable_lag: Option<i64>,
-    /// What keeps the application from working, or asks it to stop.
+    /// Conditions that block the application or ask it to shut down.
     pub status: Vec<Status>,
-    /// What it is to have; nothing if it knows that already.
+    /// The member's assignment, or `None` if it is unchanged.
     pub tasks: Option<Tasks>,
-    /// The epoch of the topology whose description it is to send.
+    /// The topology epoch for which the member must send a description.
     pub wants_description: Option<i32>,
     /// The epoch of the endpoints.
     pub endpoints_epoch: i32,
-    /// Which endpoint has which partitions; nothing if the member knows that already.
+    /// The partitions of each endpoint, or `None` if they are unchanged.
     pub endpoints: Option<Vec<EndpointPartitions>>,
-    /// Internal topics that are not there.
+    /// Internal topics that do not exist.
     pub missing_topics: Vec<InternalTopic>,
-    /// Whether they are to be made now, with this member's rights. Others have just tried otherwise.
+    /// Whether the broker must create them now, with this member's ACLs. False shortly after another attempt.
     pub creates_topics: bool,
 }
 
-/// Something that members should know of their group.
+/// A group condition that is reported to members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// What clients go by.
+    /// The status code.
     pub code: StatusCode,
-    /// What people read.
+    /// The human-readable message.
     pub detail: String,
 }
 
-/// The discriminants are Kafka's.
+/// A status code. The discriminants match Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum StatusCode {
     /// The group has a newer topology than the member.
     StaleTopology = 0,
-    /// Topics that the application reads are not there.
+    /// Source topics do not exist.
     MissingSourceTopics = 1,
-    /// Numbers of partitions do not fit together.
+    /// Partition counts are inconsistent.
     IncorrectlyPartitionedTopics = 2,
-    /// Changelogs or repartition topics are not there yet.
+    /// Changelog or repartition topics do not exist yet.
     MissingInternalTopics = 3,
-    /// A member has asked all to stop.
+    /// A member has requested an application shutdown.
     ShutdownApplication = 4,
-    /// Tasks are assigned in a moment.
+    /// Task assignment is waiting for a configured delay.
     AssignmentDelayed = 5,
-    /// The member lacks tags that the group's settings name.
+    /// The member lacks client tags that the group config requires.
     MissingClientTags = 6,
 }
 
-/// The partitions, by topic, whose state one member can be asked for.
+/// The partitions, by topic, for which a member serves interactive queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndpointPartitions {
-    /// Where it answers.
+    /// The member's endpoint.
     pub endpoint: Endpoint,
-    /// Those of its active tasks.
+    /// The partitions of its active tasks.
     pub active: Vec<(String, Vec<i32>)>,
-    /// Those of its standby and warm-up tasks.
+    /// The partitions of its standby and warm-up tasks.
     pub standby: Vec<(String, Vec<i32>)>,
 }
 
 /// A group as StreamsGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// The state, by Kafka's name.
+    /// Kafka's name for the state.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,
-    /// The epoch of the members' targets.
+    /// The target assignment epoch.
     pub target_epoch: i32,
-    /// With the partitions of internal topics, once all topics are there.
+    /// The topology. It includes the partition counts of internal topics once all topics exist.
     pub topology: Option<Topology>,
-    /// What a member has sent about the topology's processors.
+    /// The topology description that a member sent.
     pub description: Option<Bytes>,
     /// The members.
     pub members: Vec<DescribedMember>,
@@ -264,16 +265,16 @@ pub struct Description {
 pub struct DescribedMember {
     /// The member's id.
     pub member_id: String,
-    /// The epoch that it is in.
+    /// The member epoch.
     pub epoch: i32,
-    /// What it says about itself.
+    /// The member's metadata.
     pub metadata: MemberMetadata,
-    /// What it has.
+    /// The current assignment.
     pub tasks: Tasks,
-    /// What it is to have.
+    /// The target assignment.
     pub target: Tasks,
-    /// How far its state has come.
+    /// The changelog offsets of its local state.
     pub offsets: TaskOffsets,
-    /// How far the changelogs go.
+    /// The changelog end offsets.
     pub end_offsets: TaskOffsets,
 }

@@ -1,5 +1,5 @@
-//! What the log says of a group. Every change of it is a record that is applied, so a coordinator that reads the log
-//! finds the group as the last one left it.
+//! The persistent state of a Streams group. It changes only by applying records, so replaying the log
+//! restores it exactly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::groups::log::streams::{
 };
 use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, SUBTOPOLOGY_BYTES};
 
-/// The epoch of a group and of its targets before there are any. Members that join are past epoch 0 at once.
+/// The initial group and target epoch. It is 1 so that joining members leave epoch 0 immediately.
 const FIRST_EPOCH: i32 = 1;
 
 #[derive(Debug, Default)]
@@ -18,14 +18,14 @@ pub(crate) struct State {
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    /// In boxes: a tree begins with room for eleven, and many groups have one or two.
+    /// The members are boxed because a B-tree node allocates 11 entries, and many groups have only 1 or 2.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     targets: BTreeMap<Arc<str>, Arc<Tasks>>,
-    /// The members that have a task, or have not confirmed to have given it up.
+    /// For each task, the members that have it assigned or pending revocation.
     holders: BTreeMap<Task, Vec<(Role, Arc<str>)>>,
 }
 
-/// A member as its records tell.
+/// The persistent state of a member.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Member {
     pub(super) metadata: MemberMetadata,
@@ -41,7 +41,7 @@ impl State {
             + subtopologies * SUBTOPOLOGY_BYTES
     }
 
-    /// Takes over a record.
+    /// Applies a record.
     pub(crate) fn apply(&mut self, record: StreamsRecord) {
         match record {
             StreamsRecord::Epoch(epoch) => self.epoch = epoch,
@@ -55,7 +55,7 @@ impl State {
                 self.members.remove(&id);
             }
             StreamsRecord::Current(id, Some(current)) => {
-                // Compaction may have left a newer record of what the member says about itself: that one comes later.
+                // After compaction, the member's metadata record may come after its assignment record.
                 self.members.entry(id.clone()).or_default();
                 self.set_current(&id, current);
             }
@@ -80,7 +80,7 @@ impl State {
         }
     }
 
-    /// Whether the log has nothing of such a group.
+    /// Returns whether the log has no state for this group.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.topology.is_none()
@@ -97,19 +97,20 @@ impl State {
         self.target_epoch.map_or(FIRST_EPOCH, |epoch| epoch.epoch)
     }
 
-    /// What a member is to have.
+    /// Returns a member's target assignment.
     pub(super) fn target(&self, id: &str) -> Arc<Tasks> {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// The static member of that instance id. Members name theirs in each heartbeat, so `member_id` is tried first.
+    /// Returns the static member with `instance_id`. Tries `member_id` first, because it usually matches.
     pub(super) fn static_member(&self, instance_id: &str, member_id: &str) -> Option<(&Arc<str>, &Member)> {
         let mut members = self.members.get_key_value(member_id).into_iter().chain(&self.members);
         let found = members.find(|(_, member)| member.metadata.instance_id.as_deref() == Some(instance_id));
         found.map(|(id, member)| (id, &**member))
     }
 
-    /// Whether a member has to wait for a task: another member runs it, or another thread of its process has its state.
+    /// Returns whether a member must wait for a task, because another member runs it or another thread of its
+    /// process holds its state.
     pub(super) fn is_held_by_other(&self, id: &str, role: Role, task: &Task) -> bool {
         let process = |id: &str| self.members.get(id).map(|member| &member.metadata.process_id);
         let mut others = self.holders.get(task).into_iter().flatten().filter(|(_, holder)| **holder != *id);
@@ -118,7 +119,7 @@ impl State {
         })
     }
 
-    /// Takes everything back that the log says.
+    /// Returns tombstones for all of the group's records.
     pub(super) fn tombstones(&self) -> Vec<StreamsRecord> {
         let mut records: Vec<StreamsRecord> =
             self.members.keys().map(|id| StreamsRecord::Current(id.clone(), None)).collect();

@@ -1,7 +1,8 @@
-//! Warm-up tasks: a task with much state goes on where it runs, until the member that is to have it has copied that state.
+//! Warm-up tasks: a task with large state keeps running on its current member until the new member has
+//! restored that state.
 //!
-//! A member that runs a task does not tell how long its changelogs are. So the records that the task has read decide
-//! whether a warm-up is worth it, and what the warming member then tells decides when it ends.
+//! A member does not report the changelog end offsets of its active tasks. So the number of processed records
+//! decides whether to warm up, and the offsets reported by the warming member decide when it is done.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use super::config::GroupConfig;
 use super::requests::TaskOffsets;
 use crate::groups::log::streams::{Role, Task, Tasks};
 
-/// What a member has told of its tasks' state.
+/// The task offsets that a member has reported.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     pub(super) offsets: TaskOffsets,
@@ -18,18 +19,19 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// How far the member is behind, if it knows.
+    /// Returns the member's lag for a task, if known.
     fn lag(&self, task: &Task) -> Option<i64> {
         Some(known(&self.end_offsets, task)?.saturating_sub(known(&self.offsets, task)?))
     }
 }
 
-/// Kafka Streams says `i64::MAX` where it does not know.
+/// Returns a reported offset. Kafka Streams reports `i64::MAX` for an unknown offset.
 fn known(offsets: &TaskOffsets, task: &Task) -> Option<i64> {
     offsets.get(task).copied().filter(|offset| (0..i64::MAX).contains(offset))
 }
 
-/// Whether a member that warms a task up may have it. Kafka Streams never learns the end of a changelog that is empty.
+/// Returns whether a warm-up is complete. An unknown lag counts once it is overdue, because Kafka Streams
+/// never learns the end offset of an empty changelog.
 pub(super) fn is_warm(
     task: &Task,
     progress: Option<&Progress>,
@@ -39,7 +41,7 @@ pub(super) fn is_warm(
     progress.and_then(|progress| progress.lag(task)).map_or(is_overdue, |lag| lag <= config.acceptable_lag)
 }
 
-/// Leaves tasks with the members that run them, where their targets would have too much state to read first.
+/// Keeps tasks on their current members if the target members would have too much state to restore.
 pub(super) fn hold_back_moves(
     tasks: &[(Task, bool)],
     members: &[Candidate],
@@ -48,7 +50,7 @@ pub(super) fn hold_back_moves(
     targets: &mut [Tasks],
 ) {
     let moves = cold_moves(tasks, members, processed, config, targets);
-    // Warm-ups that have begun go on.
+    // Warm-ups in progress take priority.
     let (mut begun, waiting): (Vec<Move>, Vec<Move>) = moves.into_iter().partition(|one| one.has_begun);
     begun.extend(waiting);
     for (place, Move { task, from, to, .. }) in begun.into_iter().enumerate() {
@@ -72,7 +74,7 @@ pub(super) fn hold_back_moves(
     }
 }
 
-/// A task that is to go to another process, by the places of the two members.
+/// A task that moves to another process. `from` and `to` are member indexes.
 struct Move {
     task: Task,
     from: usize,
@@ -107,7 +109,7 @@ fn cold_moves(
         for (_, task) in target.iter().filter(|(role, _)| *role == Role::Active) {
             let Some((from, runner)) = runners.get(task).copied() else { continue };
             let has_state = tasks.binary_search(&(task.clone(), true)).is_ok();
-            // A move that was decided stays so.
+            // Never revert a move that is already in the target assignment.
             let is_decided = member.target.contains(&(Role::Active, task.clone()));
             if !has_state || is_decided || runner.process_id == member.process_id {
                 continue;
@@ -116,7 +118,7 @@ fn cold_moves(
             let is_ready = match member.progress.as_deref() {
                 progress if has_begun => is_warm(task, progress, member.is_overdue, config),
                 Some(progress) => expected_lag(task, progress, &ends, processed) <= config.acceptable_lag,
-                // It would never tell that it has caught up.
+                // A client that reports no offsets would never appear caught up.
                 None => true,
             };
             if !is_ready {
@@ -127,11 +129,12 @@ fn cold_moves(
     moves
 }
 
-/// How much a member would have to read before it could run a task. `ends`: the furthest that any member has told.
+/// Estimates how much a member must restore before it can run a task. `ends` has the highest offsets that any
+/// member reported.
 fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
     let end = known(ends, task).unwrap_or(0);
     progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {
-        // Offsets of changelogs say nothing beside those of what the task reads.
+        // Changelog offsets are not comparable with input offsets, so ignore `processed`.
         Some(reached) if reached > 0 => end.saturating_sub(reached),
         _ => end.max(known(processed, task).unwrap_or(0)),
     })

@@ -1,4 +1,4 @@
-//! One transactional id through lost answers, timeouts and the end of its epochs.
+//! Tests of one transactional id with lost responses, timeouts and epoch exhaustion.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ const ID: &str = "id";
 const TIMEOUT_MS: i32 = 1_000;
 const NEW_ID: i64 = 99;
 
-/// Its coordinator, with a log that takes everything at once.
+/// A coordinator whose log commits every write immediately.
 struct Server {
     coordinator: Coordinator<()>,
     log: Vec<LogRecord>,
@@ -18,7 +18,7 @@ struct Server {
 }
 
 impl Server {
-    /// A producer in that epoch, which has no transaction.
+    /// Creates a server with a producer in `epoch` that has no open transaction.
     fn with(epoch: i16) -> (Self, Producer) {
         let producer = Producer { id: 7, epoch };
         let known = Transaction { producer, ..Transaction::new(producer.id, TIMEOUT_MS) };
@@ -26,7 +26,7 @@ impl Server {
         (Self { coordinator: load(&log), log, now_ms: 0 }, producer)
     }
 
-    /// The answer, if there is one before partitions are told of anything.
+    /// Runs `action` and returns its response, if there is one before any marker is written.
     fn call(&mut self, action: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>)) -> Option<Response> {
         let mut effects = Effects::default();
         action(&mut self.coordinator, self.now_ms, &mut effects);
@@ -96,7 +96,11 @@ fn an_answer_that_died_with_its_coordinator_is_given_by_the_next_one() {
         server.coordinator = load(&server.log);
         assert_eq!(server.init(Some(producer)), Ok(given));
         server.init(None).unwrap();
-        assert_eq!(server.init(Some(producer)), Err(Error::ProducerFenced), "another one has begun");
+        assert_eq!(
+            server.init(Some(producer)),
+            Err(Error::ProducerFenced),
+            "another producer was initialized"
+        );
     }
 }
 
@@ -158,12 +162,16 @@ fn a_producer_of_the_source_fences_the_last_one_and_its_transaction() {
     let (mut server, last) = Server::with(3);
     server.add(last).unwrap().unwrap();
     let theirs = next(next(last));
-    assert_eq!(server.adopt(theirs, Some(Some(last))), Err(Error::ProducerFenced), "it has gone on");
+    assert_eq!(
+        server.adopt(theirs, Some(Some(last))),
+        Err(Error::ProducerFenced),
+        "the local producer made progress"
+    );
     assert_eq!(server.adopt(theirs, None), Ok(theirs));
     server.coordinator = load(&server.log);
     assert_eq!(server.add(last), Some(Err(Error::ProducerFenced)));
     assert_eq!(server.init(Some(last)), Err(Error::ProducerFenced));
-    assert_eq!(server.adopt(last, Some(Some(last))), Err(Error::ProducerFenced), "an answer from before");
+    assert_eq!(server.adopt(last, Some(Some(last))), Err(Error::ProducerFenced), "a stale response");
     assert_eq!(server.add(theirs), Some(Ok(theirs)));
 }
 

@@ -11,7 +11,7 @@ fn with_grace(grace_ms: i64) -> Config {
     Config { restart_grace_ms_by_group: [("g".to_owned(), grace_ms)].into(), ..Config::default() }
 }
 
-/// The pods of one deployment, which all want the same eight partitions.
+/// The pods of one deployment, which all subscribe to the same 8 partitions.
 struct Deployment {
     sim: Sim,
     is_classic: bool,
@@ -19,7 +19,7 @@ struct Deployment {
 }
 
 impl Deployment {
-    /// A settled one of each protocol.
+    /// Returns a stable deployment for each protocol.
     fn of_each_protocol(grace_ms: i64) -> [Self; 2] {
         [true, false].map(|is_classic| {
             let mut sim = Sim::new(with_grace(grace_ms));
@@ -47,7 +47,7 @@ impl Deployment {
         index
     }
 
-    /// Ends a pod; answers what it had.
+    /// Stops a pod and returns the partitions that it owned.
     fn stop(&mut self, index: usize, in_order: bool) -> Partitions {
         let had = self.owned(index);
         if in_order {
@@ -58,7 +58,7 @@ impl Deployment {
         had
     }
 
-    /// Lets time pass; says which pods gave a partition up meanwhile, if only for a moment.
+    /// Advances time and returns the pods that lost a partition meanwhile, even briefly.
     fn run(&mut self, time_ms: i64) -> BTreeSet<usize> {
         let mut disturbed = BTreeSet::new();
         for _ in 0..time_ms / 250 {
@@ -95,7 +95,7 @@ impl Deployment {
         self.owned(index).values().map(BTreeSet::len).sum()
     }
 
-    /// How many partitions the pods have, the fewest first.
+    /// Returns the partition count of each pod, in ascending order.
     fn counts(&self) -> Vec<usize> {
         let mut counts: Vec<usize> = self.running.iter().map(|index| self.count(*index)).collect();
         counts.sort_unstable();
@@ -199,12 +199,12 @@ fn pods_that_cannot_be_successors_do_not_wait() {
         let other = pods.start(None);
         pods.sim.clients[other].wants_both = true;
         pods.run(5_000);
-        assert!(pods.owned(other).contains_key(&TopicList::id("b")), "it wants other topics");
+        assert!(pods.owned(other).contains_key(&TopicList::id("b")), "different subscription");
     }
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         (0..=PODS).for_each(|_| _ = pods.start(None));
         pods.run(8_000);
-        assert_eq!(pods.counts(), [0, 1, 1, 1, 1, 1, 1, 1, 1], "they are more than a roll brings");
+        assert_eq!(pods.counts(), [0, 1, 1, 1, 1, 1, 1, 1, 1], "too many for a rolling restart");
     }
 }
 
@@ -286,7 +286,7 @@ fn the_group_is_empty_as_soon_as_its_last_member_has_left() {
     }
 }
 
-/// Mostly a group at work, so that it is settled when something happens.
+/// Generates short bursts of operations. The group settles between bursts, so most faults hit a stable group.
 fn ops_between_calm() -> impl Strategy<Value = Vec<Vec<Op>>> {
     proptest::collection::vec(proptest::collection::vec(op(), 1..60), 1..6)
 }

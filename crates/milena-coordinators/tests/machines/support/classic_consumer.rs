@@ -1,4 +1,4 @@
-//! A consumer of the classic protocol with an eager assignor: it gives everything up before it joins again.
+//! A classic consumer with an eager assignor, which revokes all partitions before it rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,12 +23,12 @@ pub struct Classic {
 enum Step {
     #[default]
     Join,
-    /// With what it assigns to each member, if it leads.
+    /// Holds the assignment of each member if this consumer is the leader.
     Sync(Vec<(String, Bytes)>),
     Stable,
 }
 
-/// What the consumer is, apart from the protocol.
+/// The protocol-independent state of the consumer.
 pub struct Client<'a> {
     pub name: &'a str,
     pub instance: Option<&'a str>,
@@ -42,17 +42,17 @@ impl Classic {
         self.step = Step::Join;
     }
 
-    /// Whether it has its assignment.
+    /// Returns whether it has received its assignment.
     pub fn is_member(&self) -> bool {
         self.step == Step::Stable
     }
 
-    /// Whether it has been told that it is no member any more.
+    /// Returns whether it has learned that it is no longer a member.
     pub fn is_lost(&self) -> bool {
         self.is_lost
     }
 
-    /// Does what comes next; says whether that is answered later.
+    /// Sends the next request. Returns whether the response comes later.
     pub fn act(&mut self, client: Client<'_>, token: u64, world: &mut World<u64>) -> bool {
         let (group_id, member_id) = ("g".to_owned(), client.member_id.to_owned());
         let group_instance_id = client.instance.map(str::to_owned);
@@ -95,7 +95,8 @@ impl Classic {
                 let request = HeartbeatRequest { group_id, generation_id, member_id, group_instance_id };
                 match world.act(|coordinator, now_ms, _| coordinator.heartbeat(&request, now_ms)) {
                     Ok(()) => {}
-                    // The leader joins again when it sees more partitions: here, whenever it is told anything.
+                    // A real leader rejoins when it sees new partitions. This one rejoins only after an
+                    // error.
                     Err(Error::RebalanceInProgress | Error::CoordinatorNotAvailable) => self.join_again(),
                     Err(_) => self.is_lost = true,
                 }
@@ -104,7 +105,7 @@ impl Classic {
         }
     }
 
-    /// Takes an answer; says what it may consume, if it is told.
+    /// Handles a response and returns the assignment, if it has one.
     pub fn answered(
         &mut self,
         response: Response,
@@ -152,7 +153,7 @@ impl Classic {
     }
 }
 
-/// What a leader assigns: partitions in turn to those that want them.
+/// Assigns partitions round-robin to their subscribers, as a leader would.
 fn share_out(members: &[(String, BTreeSet<String>)], topics: &TopicList) -> Vec<(String, Bytes)> {
     let mut shares = BTreeMap::<&str, BTreeMap<&str, Vec<i32>>>::new();
     for (topic, count) in &topics.0 {
@@ -171,7 +172,7 @@ fn put_text(out: &mut BytesMut, text: &str) {
     out.put_slice(text.as_bytes());
 }
 
-/// `ConsumerProtocolSubscription`, version 1.
+/// Encodes a `ConsumerProtocolSubscription` of version 1.
 pub fn subscription(topics: &BTreeSet<String>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(1);
@@ -182,7 +183,7 @@ pub fn subscription(topics: &BTreeSet<String>) -> Bytes {
     out.freeze()
 }
 
-/// `ConsumerProtocolAssignment`, version 1.
+/// Encodes a `ConsumerProtocolAssignment` of version 1.
 pub fn assignment(share: Option<&BTreeMap<&str, Vec<i32>>>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(1);

@@ -1,4 +1,5 @@
-//! A coordinator with a log behind it that can be held up, fail, and be read back by another coordinator.
+//! A coordinator with an in-memory log whose writes can be delayed, failed, and replayed by another
+//! coordinator.
 
 pub mod classic_consumer;
 
@@ -10,27 +11,27 @@ use milena_coordinators::groups::{Config, Coordinator, Effects, Error, Event, Re
 use milena_coordinators::{InTransaction, LogRecord, Replay as _, Write};
 use uuid::Uuid;
 
-/// Kafka's defaults, but for groups that share partitions out as often as something changes.
+/// Returns Kafka's defaults without the assignment interval, so that every change reassigns immediately.
 pub fn eager() -> Config {
     let mut config = Config::default();
     config.consumer_timeouts.assignment_interval_ms = 0;
     config
 }
 
-/// A record, and the transaction that it is part of, or that it ends.
+/// A record and the transaction that it belongs to or ends.
 pub type Logged = (LogRecord, Option<InTransaction>);
 
-/// A coordinator, its log, and the writes that the log has not answered yet.
+/// A coordinator, its log, and its pending writes.
 pub struct World<R> {
     pub config: Arc<Config>,
     pub coordinator: Coordinator<R>,
     pub log: Vec<Logged>,
     pub writes: VecDeque<Write>,
     pub now_ms: i64,
-    /// By how much the day's clock is ahead of `now_ms`.
+    /// How far the wall clock is ahead of `now_ms`, in milliseconds.
     pub ahead_ms: i64,
     pub replies: Vec<(R, Response)>,
-    /// What coordinators have handed out to be done elsewhere.
+    /// Background work that coordinators have requested.
     pub work: VecDeque<Work>,
 }
 
@@ -50,7 +51,7 @@ impl<R> World<R> {
         }
     }
 
-    /// Lets the coordinator do something and collects what follows.
+    /// Runs `action` on the coordinator and collects its effects.
     pub fn act<T>(&mut self, action: impl FnOnce(&mut Coordinator<R>, i64, &mut Effects<R>) -> T) -> T {
         let mut effects = Effects::default();
         let result = action(&mut self.coordinator, self.now_ms, &mut effects);
@@ -64,16 +65,16 @@ impl<R> World<R> {
             Event::Work(work) => Some(work),
             _ => None,
         }));
-        assert!(!effects.is_unwritable, "a record that its format cannot hold");
+        assert!(!effects.is_unwritable, "a record failed to encode");
         for write in effects.writes {
             assert!(!write.records.is_empty(), "a write without records");
             self.writes.push_back(write);
         }
     }
 
-    /// The log has the oldest write.
+    /// Commits the oldest pending write.
     pub fn written(&mut self) {
-        let write = self.writes.pop_front().expect("a write under way");
+        let write = self.writes.pop_front().expect("a pending write");
         let base_offset = i64::try_from(self.log.len()).unwrap();
         self.append(write.records, write.transaction);
         self.act(|coordinator, now_ms, effects| coordinator.written(write.id, base_offset, now_ms, effects));
@@ -83,7 +84,7 @@ impl<R> World<R> {
         self.log.extend(records.into_iter().map(|record| (record, transaction)));
     }
 
-    /// The oldest work is done, whoever has handed it out.
+    /// Runs the oldest background work, even if a former coordinator requested it.
     pub fn work_done(&mut self) {
         if let Some(work) = self.work.pop_front() {
             let done = work.run();
@@ -91,19 +92,19 @@ impl<R> World<R> {
         }
     }
 
-    /// The log refuses a write after so many others that it takes: the coordinator is loaded anew.
+    /// Fails a write after appending `writes_kept` earlier ones, and reloads the coordinator.
     pub fn refuse_write(&mut self, writes_kept: usize) {
         self.load_anew(writes_kept, Error::CoordinatorNotAvailable);
     }
 
-    /// The log has every write.
+    /// Commits all pending writes.
     pub fn settle(&mut self) {
         while !self.writes.is_empty() {
             self.written();
         }
     }
 
-    /// Time passes; everything that falls due on the way happens when it is due.
+    /// Advances time, ticking at each deadline on the way.
     pub fn advance_to(&mut self, now_ms: i64) {
         while self.coordinator.next_deadline() <= now_ms {
             self.now_ms = self.now_ms.max(self.coordinator.next_deadline());
@@ -112,8 +113,8 @@ impl<R> World<R> {
         self.now_ms = now_ms;
     }
 
-    /// The coordinator moves: everyone that waits is sent away, what was being written may or may not have
-    /// reached the log, and the next one reads the log.
+    /// Moves the coordinator: pending requests fail, the first `writes_kept` pending writes reach the log,
+    /// and a new coordinator loads the log.
     pub fn move_coordinator(&mut self, writes_kept: usize) {
         self.load_anew(writes_kept, Error::NotCoordinator);
     }
@@ -153,7 +154,7 @@ pub fn replay(log: &[Logged]) -> Replay {
 pub struct TopicList(pub BTreeMap<String, i32>);
 
 impl TopicList {
-    /// A topic's id tells its name.
+    /// Returns a topic id that encodes the topic name.
     pub fn id(name: &str) -> Uuid {
         let mut bytes = [0; 16];
         bytes[..name.len()].copy_from_slice(name.as_bytes());

@@ -5,12 +5,12 @@ use uuid::Uuid;
 use super::{AssignorMember, Topic};
 use crate::groups::log::Partitions;
 
-/// Partitions that are shared out, and the member that has each.
+/// The assignors' working state: all partitions and the owner of each.
 pub(super) struct Board {
     pub(super) slots: Vec<Slot>,
-    /// Where the partitions of each topic begin among the slots, and how many there are.
+    /// The first slot index and the partition count of each topic.
     topics: BTreeMap<Uuid, (usize, usize)>,
-    /// How many partitions each member has.
+    /// The number of partitions per member.
     pub(super) loads: Vec<usize>,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Slot {
 }
 
 impl Board {
-    /// No member has anything yet.
+    /// Creates a table in which every partition is unassigned.
     pub(super) fn new(topics: impl Iterator<Item = Topic>, members: usize) -> Self {
         let mut board = Self { slots: Vec::new(), topics: BTreeMap::new(), loads: vec![0; members] };
         for topic in topics {
@@ -33,7 +33,7 @@ impl Board {
         board
     }
 
-    /// Members keep what they were to have, as far as it is there and they are subscribed to it.
+    /// Restores the previous targets, except for partitions that no longer exist or are no longer subscribed.
     pub(super) fn keep_targets(
         &mut self,
         members: &[AssignorMember],
@@ -58,7 +58,7 @@ impl Board {
         Some(first + partition)
     }
 
-    /// The slots of a topic.
+    /// Returns the slot indexes of a topic.
     pub(super) fn slots_of(&self, topic_id: Uuid) -> std::ops::Range<usize> {
         self.topics.get(&topic_id).map_or(0..0, |(first, count)| *first..first + count)
     }
@@ -71,7 +71,7 @@ impl Board {
         self.loads.get(member).copied().unwrap_or(0)
     }
 
-    /// Gives a partition to another member, or takes it back.
+    /// Assigns a partition to `member`, or unassigns it for `None`.
     pub(super) fn give(&mut self, slot: usize, member: Option<usize>) {
         let Some(slot) = self.slots.get_mut(slot) else { return };
         let last = std::mem::replace(&mut slot.owner, member);
@@ -83,7 +83,7 @@ impl Board {
         }
     }
 
-    /// What each member has.
+    /// Returns the assignment of each member.
     pub(super) fn into_targets(self) -> Vec<Partitions> {
         let mut targets = vec![Partitions::new(); self.loads.len()];
         for slot in self.slots {

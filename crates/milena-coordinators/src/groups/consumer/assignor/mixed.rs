@@ -1,5 +1,7 @@
-//! Members that subscribe to different topics: partitions go to the subscriber that has least, and what members have
-//! already moves only where one has at least two more than another that could have it.
+//! The uniform assignor for members with different subscriptions.
+//!
+//! Each unassigned partition goes to the least-loaded subscriber. An assigned partition moves only if its
+//! owner has at least 2 partitions more than another subscriber.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -10,7 +12,8 @@ use super::board::Board;
 use super::{AssignorGroup, Topic};
 use crate::groups::log::Partitions;
 
-/// What one topic's move spoils for another is put right in the next round. It comes to rest long before that.
+/// Maximum number of balancing rounds. Balancing one topic can unbalance another, but it converges long
+/// before this limit.
 const MAX_ROUNDS: usize = 16;
 
 struct Subscribed {
@@ -37,7 +40,7 @@ pub(super) fn assign(group: &AssignorGroup) -> Vec<Partitions> {
     board.into_targets()
 }
 
-/// Those with many partitions for few subscribers first: there is the least choice.
+/// Returns the topics with the most partitions per subscriber first, because they leave the least choice.
 fn topics(group: &AssignorGroup) -> Vec<Subscribed> {
     let mut by_id = BTreeMap::<Uuid, Subscribed>::new();
     for (index, member) in group.members.iter().enumerate() {
@@ -54,7 +57,7 @@ fn topics(group: &AssignorGroup) -> Vec<Subscribed> {
     topics
 }
 
-/// Gives what no member has to the subscribers that have least.
+/// Gives a topic's unassigned partitions to the least-loaded subscribers.
 fn fill(board: &mut Board, topic: &Subscribed) {
     let free: Vec<usize> =
         board.slots_of(topic.topic.id).filter(|slot| board.owner(*slot).is_none()).collect();
@@ -70,7 +73,8 @@ fn fill(board: &mut Board, topic: &Subscribed) {
     }
 }
 
-/// Moves partitions of a topic from those that have most to those that have least; says whether any moved.
+/// Moves a topic's partitions from the most-loaded to the least-loaded subscribers. Returns whether any
+/// moved.
 fn balance(board: &mut Board, topic: &Subscribed) -> bool {
     let slots = board.slots_of(topic.topic.id);
     let most = slots.clone().filter_map(|slot| board.owner(slot)).map(|owner| board.load(owner)).max();

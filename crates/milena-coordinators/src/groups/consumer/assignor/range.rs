@@ -6,7 +6,7 @@ use super::AssignorGroup;
 use crate::groups::log::Partitions;
 
 pub(super) fn assign(group: &AssignorGroup) -> Vec<Partitions> {
-    // Static members first, and by their instance ids: one that comes back under another id gets the same.
+    // Sort static members first, by instance id, so that they keep their partitions under a new member id.
     let mut order: Vec<_> = group.members.iter().enumerate().collect();
     order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref(), &member.id));
     let mut subscribers = BTreeMap::<Uuid, (i32, Vec<usize>)>::new();

@@ -7,7 +7,8 @@ use uuid::Uuid;
 use super::{Assignor, AssignorGroup, AssignorMember, Topic};
 use crate::groups::log::Partitions;
 
-/// Topics by number, with these partitions; and for each member the topics that it subscribes to.
+/// Builds a group from the partition count of each topic and the topic indexes that each member subscribes
+/// to.
 fn group(topics: &[i32], members: &[BTreeSet<usize>]) -> AssignorGroup {
     let topic = |index: &usize| Topic { id: id(*index), partitions: topics[*index] };
     let mut subscriptions: Vec<&BTreeSet<usize>> = members.iter().collect();
@@ -39,7 +40,8 @@ fn set_targets(group: &mut AssignorGroup, targets: &[Partitions]) {
     }
 }
 
-/// The owner of each partition. Every partition that a member wants has one, and that is subscribed to it.
+/// Returns the owner of each partition. Asserts that every subscribed partition has exactly one owner, which
+/// subscribes to it.
 fn owners(group: &AssignorGroup, targets: &[Partitions]) -> BTreeMap<(Uuid, i32), usize> {
     assert_eq!(targets.len(), group.members.len());
     let mut owners = BTreeMap::new();
@@ -47,10 +49,14 @@ fn owners(group: &AssignorGroup, targets: &[Partitions]) -> BTreeMap<(Uuid, i32)
         let subscribed = group.topics_of(&group.members[index]);
         for (topic_id, partitions) in target {
             let place = subscribed.binary_search_by_key(topic_id, |topic| topic.id);
-            let topic = subscribed[place.expect("a topic that it wants")];
+            let topic = subscribed[place.expect("a subscribed topic")];
             for partition in partitions {
                 assert!((0..topic.partitions).contains(partition));
-                assert_eq!(owners.insert((*topic_id, *partition), index), None, "two have {partition}");
+                assert_eq!(
+                    owners.insert((*topic_id, *partition), index),
+                    None,
+                    "partition {partition} has two owners"
+                );
             }
         }
     }
@@ -93,7 +99,7 @@ fn five_hundred_members_keep_nearly_all_of_five_thousand_partitions_when_one_mor
         let mut smaller = group(&topics, &vec![all.clone(); 500]);
         let before = assignor.assign(&smaller);
         set_targets(&mut smaller, &before);
-        assert_eq!(assignor.assign(&smaller), before, "nothing has changed, nothing moves");
+        assert_eq!(assignor.assign(&smaller), before, "unchanged input must not move partitions");
         let mut larger = group(&topics, &vec![all; 501]);
         set_targets(&mut larger, &before);
         let after = assignor.assign(&larger);
@@ -153,6 +159,6 @@ proptest! {
             prop_assert!(loads[owner] <= least + 1, "{:?}", loads);
         }
         set_targets(&mut group, &targets);
-        prop_assert_eq!(Assignor::Uniform.assign(&group), targets, "nothing has changed, nothing moves");
+        prop_assert_eq!(Assignor::Uniform.assign(&group), targets, "unchanged input must not move partitions");
     }
 }

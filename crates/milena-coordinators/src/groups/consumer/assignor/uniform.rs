@@ -1,4 +1,4 @@
-//! Members that all subscribe to the same.
+//! The uniform assignor for members with identical subscriptions.
 
 use std::cmp::Reverse;
 
@@ -26,8 +26,8 @@ pub(super) fn assign(topics: &[Topic], members: &[AssignorMember]) -> Vec<Partit
     board.into_targets()
 }
 
-/// How many partitions each member may have. Where they do not come out even, those that have most may have one more,
-/// so that nothing moves that need not.
+/// Returns the partition quota of each member. The remainder goes to the most-loaded members, which minimizes
+/// movement.
 fn quotas(board: &Board) -> Vec<usize> {
     let members = board.loads.len();
     let least = board.slots.len().checked_div(members).unwrap_or(0);

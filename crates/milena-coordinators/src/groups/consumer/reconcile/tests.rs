@@ -1,4 +1,4 @@
-//! `state epoch assigned revoking`, of one topic; `-` is nothing.
+//! Members are written as `state epoch assigned revoking`, for one topic. `-` means no partitions.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +50,7 @@ fn show(member: &CurrentAssignment) -> String {
     format!("{state} {} {} {}", member.epoch, list(&member.assigned), list(&member.revoking))
 }
 
-/// What follows where others have `held`, the target in epoch 11 is `target`, and the member says that it has `owned`.
+/// Reconciles toward `target` in epoch 11, while other members own `others` and the member reports `owned`.
 fn next(before: &str, target: &str, others: &str, owned: Option<&str>, changed: Option<bool>) -> String {
     let before = member(before);
     let (target, owned, others) = (partitions(target), owned.map(partitions), numbers(others));
@@ -71,29 +71,29 @@ fn next(before: &str, target: &str, others: &str, owned: Option<&str>, changed: 
 #[test]
 fn a_member_goes_towards_its_target() {
     for (before, target, others, owned, expected) in [
-        // In its epoch nothing changes, whatever the target says.
+        // A stable member in the target epoch does not change.
         ("stable 11 1,2 -", "1,2", "-", None, "same"),
-        // The same partitions in a new epoch, more of them, none.
+        // A new epoch with the same partitions, more partitions, or none.
         ("stable 10 1,2 -", "1,2", "-", None, "stable 11 1,2 -"),
         ("stable 10 1,2 -", "1,2,3", "-", None, "stable 11 1,2,3 -"),
         ("stable 10 - -", "-", "-", None, "stable 11 - -"),
-        // What others have comes later, and the rest at once.
+        // Free partitions are assigned immediately, and partitions that others own follow later.
         ("stable 10 1 -", "1,2,3", "3", None, "unreleased 11 1,2 -"),
         ("stable 10 1 -", "1,3", "3", None, "unreleased 11 1 -"),
         ("unreleased 11 1 -", "1,3", "3", None, "same"),
         ("unreleased 11 1 -", "1,3", "-", None, "stable 11 1,3 -"),
-        // Something must go first: the epoch stays, and nothing new comes, until the member confirms.
+        // Until the member confirms a revocation, it keeps its epoch and gets no new partitions.
         ("stable 10 1,2 -", "2,3", "-", None, "unrevoked 10 2 1"),
         ("unrevoked 10 2 1", "2,3", "-", None, "same"),
         ("unrevoked 10 2 1", "2,3", "-", Some("1,2"), "same"),
         ("unrevoked 10 2 1", "2,3", "-", Some("2"), "stable 11 2,3 -"),
         ("unrevoked 10 2 1", "2,3", "3", Some("2"), "unreleased 11 2 -"),
-        // The target has changed meanwhile: more must go; or what has gone comes back.
+        // The target changed meanwhile: revoke more, or get a revoked partition back.
         ("unrevoked 9 2,3 1", "3", "-", Some("2,3"), "unrevoked 10 3 2"),
         ("unrevoked 10 2 1", "1,2", "-", Some("2"), "stable 11 1,2 -"),
-        // A member that has nothing, for it joins anew, has nothing to give up.
+        // A rejoining member owns nothing, so it has nothing to revoke.
         ("stable 10 1,2 -", "2,3", "-", Some("-"), "stable 11 2,3 -"),
-        // A state of a later version of Kafka.
+        // A state written by a later Kafka version.
         ("unknown 10 1,2 3", "1,2", "-", Some("1"), "fenced"),
         ("unknown 10 1,2 3", "1,2", "-", None, "fenced"),
         ("unknown 10 1,2 3", "1,2", "-", Some("-"), "stable 11 1,2 -"),

@@ -5,26 +5,26 @@ use crate::groups::log::codec::{
     DecodeError, EncodeError, put_compact_nullable_string, put_compact_string, put_i32,
 };
 
-/// What a member, which is one thread of an application, says about itself.
+/// The metadata of a member, which is one stream thread of an application.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberMetadata {
     /// The instance id of a static member.
     pub instance_id: Option<String>,
-    /// Where it runs.
+    /// The member's rack.
     pub rack_id: Option<String>,
     /// The client's id.
     pub client_id: String,
     /// The client's address, as Kafka prints it.
     pub client_host: String,
-    /// How long it may take to give tasks up, in milliseconds.
+    /// Time allowed for revoking tasks, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// The epoch of the topology that it runs.
+    /// The epoch of the member's topology.
     pub topology_epoch: i32,
-    /// The same for all threads that share a state directory.
+    /// The process id, which is the same for all threads that share a state directory.
     pub process_id: String,
-    /// Where it answers interactive queries.
+    /// The endpoint for interactive queries.
     pub endpoint: Option<Endpoint>,
-    /// Its `client.tag.*` settings, by key.
+    /// The member's `client.tag.*` config, by key.
     pub tags: Pairs,
 }
 
@@ -37,7 +37,7 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// A struct that may be null begins with the one, or is the other alone.
+/// A nullable struct starts with `PRESENT`, or is the single byte `NULL`.
 const PRESENT: u8 = 1;
 const NULL: u8 = 0xff;
 

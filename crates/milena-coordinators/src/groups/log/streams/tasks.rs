@@ -6,7 +6,7 @@ use crate::groups::log::codec::{
     DecodeError, EncodeError, Reader, put_compact_length, put_compact_string, put_i32, put_tagged_field,
 };
 
-/// One partition of all topics that a subtopology reads.
+/// A Streams task: one partition number of all input topics of a subtopology.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Task {
     /// The subtopology's id.
@@ -15,58 +15,58 @@ pub struct Task {
     pub partition: i32,
 }
 
-/// What a member does with a task.
+/// A member's role for a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// It processes the records.
+    /// The member processes the records.
     Active,
-    /// It keeps a copy of the state.
+    /// The member keeps a replica of the state.
     Standby,
-    /// It copies the state, in order to take the task over.
+    /// The member restores the state in order to take over the task.
     Warmup,
 }
 
 impl Role {
-    /// In the order of records and messages.
+    /// All roles, in the order used by records and protocol messages.
     pub const ALL: [Self; 3] = [Self::Active, Self::Standby, Self::Warmup];
 }
 
-/// Tasks in their roles.
+/// Tasks with their roles.
 pub type Tasks = BTreeSet<(Role, Task)>;
 
-/// The same, each active one with the epoch since which the member has it; 0 for the others.
+/// Tasks with their roles and assignment epochs. The epoch is 0 unless the task is active.
 pub type HeldTasks = BTreeMap<(Role, Task), i32>;
 
-/// How far a member is on the way to its target.
+/// A member's reconciliation state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MemberState {
-    /// It has all of it.
+    /// The member has its full target assignment.
     #[default]
     Stable = 1,
-    /// It has to give tasks up first.
+    /// The member must revoke tasks first.
     UnrevokedTasks = 2,
-    /// Others still have some of its tasks.
+    /// The member waits for other members to release tasks.
     UnreleasedTasks = 3,
-    /// A later release has written something else.
+    /// A state written by a later release.
     Unknown = 127,
 }
 
-/// What a member has.
+/// A member's current assignment and epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CurrentTasks {
     /// The member's epoch.
     pub epoch: i32,
-    /// The one before, which a member that has missed an answer still names.
+    /// The previous member epoch, which the member still uses if it missed a response.
     pub previous_epoch: i32,
-    /// How far it is.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it was told to have.
+    /// The assigned tasks.
     pub assigned: HeldTasks,
-    /// What it was told to give up, and has not confirmed.
+    /// The tasks pending revocation.
     pub revoking: HeldTasks,
 }
 
-/// The partitions of each subtopology, of the tasks in one role.
+/// Returns the partitions of the tasks that have `role`, grouped by subtopology.
 #[must_use]
 pub fn by_subtopology(tasks: &Tasks, role: Role) -> Vec<(&Arc<str>, Vec<i32>)> {
     let mut lists: Vec<(&Arc<str>, Vec<i32>)> = Vec::new();
@@ -82,7 +82,7 @@ pub fn by_subtopology(tasks: &Tasks, role: Role) -> Vec<(&Arc<str>, Vec<i32>)> {
 const EPOCHS_TAG: u32 = 0;
 
 impl CurrentTasks {
-    /// What the member was told to have, without epochs.
+    /// Returns the assigned tasks without their epochs.
     #[must_use]
     pub fn tasks(&self) -> Tasks {
         without_epochs(&self.assigned)
@@ -135,12 +135,12 @@ fn without_epochs(held: &HeldTasks) -> Tasks {
     tasks
 }
 
-/// One list for each role.
+/// Writes one task list per role.
 fn put_tasks(out: &mut Vec<u8>, tasks: &Tasks, held: Option<&HeldTasks>) -> Result<(), EncodeError> {
     for role in Role::ALL {
         let lists = by_subtopology(tasks, role);
         put_compact_length(out, lists.len())?;
-        // Active tasks come first, in the same order.
+        // Active tasks sort first in `held`, in the same order as in `lists`.
         let mut epochs = held.filter(|_| role == Role::Active).map(HeldTasks::values);
         for (id, partitions) in lists {
             put_compact_string(out, id)?;
@@ -155,7 +155,7 @@ fn put_tasks(out: &mut Vec<u8>, tasks: &Tasks, held: Option<&HeldTasks>) -> Resu
     Ok(())
 }
 
-/// Before Kafka 4.2 no task had an epoch of its own: the member's counts.
+/// Reads assigned tasks. Records before Kafka 4.2 have no per-task epochs, so the member epoch is used.
 fn read_tasks(reader: &mut Reader<'_>, member_epoch: i32) -> Result<HeldTasks, DecodeError> {
     let mut held = HeldTasks::new();
     for role in Role::ALL {

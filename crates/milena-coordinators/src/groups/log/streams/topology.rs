@@ -9,64 +9,64 @@ use crate::groups::log::codec::{DecodeError, EncodeError, Reader, put_compact_st
 /// The topics that an application reads and writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
-    /// Tells one version of the application from the next.
+    /// The topology epoch, which distinguishes versions of the application.
     pub epoch: i32,
-    /// In the order of their ids.
+    /// The subtopologies, sorted by id.
     pub subtopologies: Vec<Subtopology>,
 }
 
 /// A part of a topology. It has a task for each partition of the topics that it reads.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Subtopology {
-    /// Its id.
+    /// The subtopology id.
     pub id: Arc<str>,
-    /// The user's topics that it reads.
+    /// The user topics that it reads.
     pub source_topics: Vec<String>,
-    /// Patterns for more of them, which Kafka 4.4 refuses.
+    /// Regular expressions for source topics, which Kafka 4.4 rejects.
     pub source_patterns: Vec<String>,
-    /// The topics that keep its state.
+    /// The changelog topics of its state stores.
     pub changelogs: Vec<InternalTopic>,
     /// The repartition topics that it writes.
     pub repartition_sinks: Vec<String>,
     /// The repartition topics that it reads.
     pub repartition_sources: Vec<InternalTopic>,
-    /// Topics that it joins.
+    /// Groups of joined topics, which must be copartitioned.
     pub copartition_groups: Vec<CopartitionGroup>,
 }
 
-/// A topic that the broker makes for an application.
+/// A topic that the broker creates for an application.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InternalTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// 0 where that follows from other topics.
+    /// The partition count, or 0 to derive it from other topics.
     pub partitions: i32,
-    /// 0 or -1 for the cluster's default.
+    /// The replication factor, or 0 or -1 for the cluster default.
     pub replication_factor: i16,
-    /// Its settings.
+    /// The topic config.
     pub configs: Pairs,
 }
 
-/// Topics that need the same number of partitions, by their places in the lists of a [`Subtopology`].
+/// Topics that need the same partition count, as indexes into the lists of a [`Subtopology`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CopartitionGroup {
-    /// In `source_topics`.
+    /// Indexes into `source_topics`.
     pub source_topics: Vec<i16>,
-    /// In `source_patterns`.
+    /// Indexes into `source_patterns`.
     pub source_patterns: Vec<i16>,
-    /// In `repartition_sources`.
+    /// Indexes into `repartition_sources`.
     pub repartition_sources: Vec<i16>,
 }
 
 impl Topology {
-    /// A topology of subtopologies in any order.
+    /// Creates a topology and sorts its subtopologies by id.
     #[must_use]
     pub fn new(epoch: i32, mut subtopologies: Vec<Subtopology>) -> Self {
         subtopologies.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         Self { epoch, subtopologies }
     }
 
-    /// Every topic that it names, some more than once.
+    /// Returns every referenced topic, possibly with duplicates.
     pub fn topics(&self) -> impl Iterator<Item = &str> {
         self.subtopologies.iter().flat_map(|part| {
             let changelogs = part.changelogs.iter().map(|topic| topic.name.as_str());
@@ -74,12 +74,12 @@ impl Topology {
         })
     }
 
-    /// The subtopology of that id.
+    /// Returns the subtopology with the given id.
     pub(crate) fn subtopology(&self, id: &str) -> Option<&Subtopology> {
         self.subtopologies.get(self.subtopologies.binary_search_by(|part| (*part.id).cmp(id)).ok()?)
     }
 
-    /// The subtopology that reads a topic.
+    /// Returns the subtopology that reads `topic`.
     pub(crate) fn reader_of(&self, topic: &str) -> Option<&Subtopology> {
         self.subtopologies.iter().find(|part| part.inputs().any(|input| input == topic))
     }
@@ -101,7 +101,7 @@ impl Topology {
 }
 
 impl Subtopology {
-    /// The topics that it reads.
+    /// Returns the input topics.
     pub(crate) fn inputs(&self) -> impl Iterator<Item = &str> {
         let repartitioned = self.repartition_sources.iter().map(|topic| &topic.name);
         self.source_topics.iter().chain(repartitioned).map(String::as_str)

@@ -53,7 +53,7 @@ fn current() -> CurrentAssignment {
     }
 }
 
-/// Keys, values and what they say; a tombstone has no value.
+/// Returns encoded keys and values with their decoded records. A tombstone has no value.
 fn records() -> Vec<(&'static str, Option<&'static str>, ConsumerRecord)> {
     let m1 = || "m1".into();
     let regex = ResolvedRegex {

@@ -10,14 +10,14 @@ fn task(subtopology: usize, partition: i32) -> Task {
     Task { subtopology: subtopology.to_string().into(), partition }
 }
 
-/// Subtopologies by their partitions, and whether they have state.
+/// Builds tasks from each subtopology's partition count and stateful flag.
 fn tasks(parts: &[(i32, bool)]) -> Vec<(Task, bool)> {
     let each =
         |(id, (count, has_state)): (usize, (i32, bool))| (0..count).map(move |at| (task(id, at), has_state));
     parts.iter().copied().enumerate().flat_map(each).collect()
 }
 
-/// Members by their processes, with what they were to have.
+/// Builds members from their process ids and previous targets.
 fn members(processes: &[u8], last: &[Tasks]) -> Vec<Candidate> {
     let member = |(seat, process): (usize, &u8)| Candidate {
         process_id: process.to_string(),

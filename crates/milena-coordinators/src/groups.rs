@@ -33,7 +33,13 @@ pub mod share;
 pub mod streams;
 
 pub use config::{Config, Timeouts};
-pub use coordinator::{Coordinator, CopiedMember, GroupListing, Migration, OffsetChange, Replay, Told};
+pub use coordinator::{
+    Coordinator, CopiedMember, GroupListing, Migration, OffsetChange, Replay, SourceResponse,
+};
 pub use effects::{Effects, Event, Response};
 pub use error::Error;
 pub use partition::partition_for;
+
+/// Former name of [`SourceResponse`].
+#[deprecated(note = "renamed to `SourceResponse`")]
+pub type Told = SourceResponse;

@@ -22,7 +22,11 @@ use std::{ops::Range, sync::Arc};
 use crate::share_state::{NO_START_OFFSET, State, StateBatch, Summary, merge_batches};
 
 pub use acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgements};
-pub use acquire::{Acquired, LogBatch, Wish};
+pub use acquire::{Acquired, FetchLimits, LogBatch};
+
+/// Former name of [`FetchLimits`].
+#[deprecated(note = "renamed to `FetchLimits`")]
+pub type Wish = FetchLimits;
 
 /// A share group's delivery configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,11 +124,11 @@ impl Run {
         if self.deliveries < limits.max_deliveries {
             self.set_state(RecordState::Available);
         } else {
-            self.give_up(Cause::DeliveryLimit, limits);
+            self.archive(Cause::DeliveryLimit, limits);
         }
     }
 
-    fn give_up(&mut self, cause: Cause, limits: &Limits) {
+    fn archive(&mut self, cause: Cause, limits: &Limits) {
         self.set_state(if limits.has_dead_letters {
             RecordState::Archiving(cause)
         } else {
@@ -184,7 +188,7 @@ impl SharePartition {
         }
         let mut partition =
             Self { state_epoch, leader_epoch, end_offset, runs, version: 0, taken_version: 0 };
-        partition.tidy();
+        partition.compact_runs();
         partition
     }
 
@@ -214,7 +218,7 @@ impl SharePartition {
 
     /// Forces a write although nothing has changed, and returns its version. A successful write proves that
     /// the share coordinator has the start offset and that the group was not reset.
-    pub fn ask_for_write(&mut self) -> u64 {
+    pub fn force_write(&mut self) -> u64 {
         self.version += 1;
         self.version
     }
@@ -319,7 +323,7 @@ impl SharePartition {
             count += run.count();
         }
         self.version += u64::from(count > 0);
-        self.tidy();
+        self.compact_runs();
         count
     }
 
@@ -349,11 +353,11 @@ impl SharePartition {
             }
         }
         self.runs = changed;
-        self.tidy();
+        self.compact_runs();
     }
 
     /// Advances the start offset past complete records, and merges equivalent adjacent runs.
-    fn tidy(&mut self) {
+    fn compact_runs(&mut self) {
         let done = self.runs.iter().take_while(|run| run.is_done()).count();
         self.runs.drain(..done);
         self.runs.dedup_by(|next, run| {

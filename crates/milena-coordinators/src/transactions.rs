@@ -31,7 +31,11 @@ pub use coordinator::{Config, Coordinator, Effects, Event, Response};
 pub use copies::Adopt;
 pub use error::Error;
 pub use load::Replay;
-pub use markers::{Marker, Untold};
+pub use markers::{Marker, PendingMarkers};
 pub use placeholder::{Placeholder, PlaceholderKind};
 pub use requests::{Add, End, Init};
 pub use transaction::{Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
+
+/// Former name of [`PendingMarkers`].
+#[deprecated(note = "renamed to `PendingMarkers`")]
+pub type Untold = PendingMarkers;

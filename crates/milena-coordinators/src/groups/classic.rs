@@ -24,7 +24,7 @@ mod offsets;
 mod rebalance;
 mod record;
 mod requests;
-mod seats;
+mod restart_grace;
 mod static_member;
 mod subscription;
 mod sync;
@@ -33,10 +33,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 pub(crate) use copy::CopiedGeneration;
-pub(crate) use handover::{HandedOver, Handover};
+pub(crate) use handover::{Handover, MigratingMember};
 use member::{Member, NEVER};
 use rebalance::JoinTimer;
-use seats::Seats;
+use restart_grace::Reservations;
 
 pub use requests::{
     DescribedMember, Description, HeartbeatRequest, JoinRequest, JoinResponse, JoinedMember, LeavingMember,
@@ -96,7 +96,7 @@ pub(crate) struct Context<'a, R> {
 impl<R> Context<'_, R> {
     /// Returns the wall-clock time. Timestamps in the log use it, because they are compared after a broker
     /// restart.
-    pub(crate) fn time_of_day_ms(&self) -> i64 {
+    pub(crate) fn wall_clock_ms(&self) -> i64 {
         self.now_ms.saturating_add(self.ahead_ms)
     }
 }
@@ -131,7 +131,7 @@ pub struct Group<R> {
     new_member_added: bool,
     join_timer: Option<JoinTimer>,
     sync_deadline_ms: Option<i64>,
-    seats: Seats,
+    reservations: Reservations,
     /// A lower bound on all of the group's deadlines.
     wake_at_ms: i64,
     /// Whether the log has, or will have, a record of this group.
@@ -151,12 +151,12 @@ impl<R> Group<R> {
     }
 
     /// Creates an empty group at the given wall-clock time.
-    pub(crate) fn new(group_id: Arc<str>, time_of_day_ms: i64) -> Self {
+    pub(crate) fn new(group_id: Arc<str>, wall_clock_ms: i64) -> Self {
         Self {
             group_id,
             state: State::Empty,
             previous_state: State::Dead,
-            state_timestamp_ms: Some(time_of_day_ms),
+            state_timestamp_ms: Some(wall_clock_ms),
             generation_id: 0,
             protocol_type: None,
             protocol_name: None,
@@ -171,7 +171,7 @@ impl<R> Group<R> {
             new_member_added: false,
             join_timer: None,
             sync_deadline_ms: None,
-            seats: Seats::default(),
+            reservations: Reservations::default(),
             wake_at_ms: NEVER,
             persisted: false,
         }
@@ -213,10 +213,10 @@ impl<R> Group<R> {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    fn transition_to(&mut self, state: State, time_of_day_ms: i64) {
+    fn transition_to(&mut self, state: State, wall_clock_ms: i64) {
         self.previous_state = self.state;
         self.state = state;
-        self.state_timestamp_ms = Some(time_of_day_ms);
+        self.state_timestamp_ms = Some(wall_clock_ms);
     }
 
     /// Schedules a tick no later than `deadline_ms`.
@@ -225,8 +225,8 @@ impl<R> Group<R> {
     }
 
     /// Marks the group as being deleted, which rejects further joins.
-    pub(crate) fn mark_dead(&mut self, time_of_day_ms: i64) {
-        self.transition_to(State::Dead, time_of_day_ms);
+    pub(crate) fn mark_dead(&mut self, wall_clock_ms: i64) {
+        self.transition_to(State::Dead, wall_clock_ms);
     }
 
     /// Returns whether cleanup may delete the group: it is persisted and has no members or pending members.

@@ -15,6 +15,7 @@
 //! Such a group can also contain classic-protocol members (`classic_member`). That allows online migration
 //! between the protocols (`convert`).
 
+mod assignment;
 pub mod assignor;
 mod classic_member;
 mod convert;
@@ -24,14 +25,13 @@ mod embedded;
 mod heartbeat;
 mod liveness;
 mod offsets;
+mod pending;
 mod reconcile;
 mod requests;
-mod seats;
-mod share_out;
+mod restart_grace;
 mod state;
 mod topic_regex;
 mod topics;
-mod waiting;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,13 +40,13 @@ use std::sync::Arc;
 pub(crate) use convert::STICKY_ASSIGNORS;
 pub(crate) use embedded::EmbeddedAssignment;
 use liveness::Deadlines;
-use waiting::Waiting;
+use pending::PendingRequest;
 
+use assignment::RegexLookup;
 pub use requests::{
     AWAY, DescribedMember, Description, Heartbeat, HeartbeatRequest, HeartbeatResponse, JOINING, LEAVING,
     Refusal,
 };
-use share_out::Lookup;
 pub(crate) use state::State;
 pub use topic_regex::{TopicRegex, Viewer, name_filter};
 pub(crate) use topics::{KnownTopics, hash_topics};
@@ -69,17 +69,17 @@ pub struct Group<R> {
     /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
-    hurried: BTreeSet<Arc<str>>,
+    shortened_interval: BTreeSet<Arc<str>>,
     /// Members that got a new assignment after a shortened interval and have not confirmed it.
     unconfirmed: BTreeSet<Arc<str>>,
     /// Requests that wait for the target assignment, with their deadlines.
-    waiting: Vec<(i64, Waiting<R>)>,
+    waiting: Vec<(i64, PendingRequest<R>)>,
     /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
     /// The running job that resolves regular expressions.
     resolving: Option<Arc<Resolving>>,
     /// The regular expressions of members that have sent a heartbeat to this coordinator.
-    lookups: BTreeMap<Arc<str>, Lookup>,
+    lookups: BTreeMap<Arc<str>, RegexLookup>,
     /// Time of the last non-empty assignment.
     assigned_at_ms: Option<i64>,
     /// The topic metadata version that the group epoch is based on.
@@ -104,7 +104,7 @@ impl<R> Group<R> {
             state,
             deadlines: BTreeMap::new(),
             spares_until_ms: VecDeque::new(),
-            hurried: BTreeSet::new(),
+            shortened_interval: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             waiting: Vec::new(),
             assigning: None,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 pub use consumer::Migration;
 use copies::Copied;
-pub use copies::{CopiedMember, OffsetChange, Told};
+pub use copies::{CopiedMember, OffsetChange, SourceResponse};
 use group::Group;
 pub use load::Replay;
 use writes::Writes;
@@ -31,7 +31,7 @@ use crate::groups::config::{MAX_GROUPS, MAX_STRING_BYTES};
 use crate::groups::consumer::KnownTopics;
 use crate::groups::effects::{Completion, Outbox};
 use crate::groups::memory::GROUP_BYTES;
-use crate::groups::offsets::{Offsets, UndecidedOffsets};
+use crate::groups::offsets::{Offsets, TransactionalOffsets};
 use crate::groups::share::StateJob;
 use crate::groups::{Config, Effects, Error, Response};
 
@@ -83,7 +83,7 @@ pub struct Coordinator<R> {
     /// The next deadline of each group that has one.
     timers: BTreeSet<(i64, Arc<str>)>,
     writes: Writes<R>,
-    undecided: UndecidedOffsets,
+    undecided: TransactionalOffsets,
     /// Jobs for share coordinators that the broker has not collected yet.
     share_jobs: Vec<Arc<StateJob>>,
     cleanup_at_ms: i64,
@@ -121,7 +121,7 @@ impl<R> Coordinator<R> {
             groups: HashMap::new(),
             timers: BTreeSet::new(),
             writes: Writes::default(),
-            undecided: UndecidedOffsets::default(),
+            undecided: TransactionalOffsets::default(),
             share_jobs: Vec::new(),
             cleanup_at_ms,
             topics: None,
@@ -168,7 +168,7 @@ impl<R> Coordinator<R> {
         }
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| {
-            slot.make_room_for_classic(cx);
+            slot.replace_empty_with_classic(cx);
             match &mut slot.group {
                 Group::Classic(group) => group.join(request, token, cx),
                 Group::Consumer(group) => group.join(request, token, cx),
@@ -210,8 +210,8 @@ impl<R> Coordinator<R> {
     }
 
     fn create_group(&mut self, group_id: &str, now_ms: i64) -> Result<(), Error> {
-        let time_of_day_ms = now_ms.saturating_add(self.ahead_ms);
-        self.add_group(group_id, |id| Group::Classic(classic::Group::new(id, time_of_day_ms)))
+        let wall_clock_ms = now_ms.saturating_add(self.ahead_ms);
+        self.add_group(group_id, |id| Group::Classic(classic::Group::new(id, wall_clock_ms)))
     }
 
     /// Adds a group with an unused id, unless the group limit is reached.
@@ -462,7 +462,7 @@ impl<R> Slot<R> {
         let group_id = self.group.group_id().clone();
         let offsets = self.offsets.keys().into_iter().collect();
         let mut records = offsets::tombstones(&group_id, offsets);
-        records.extend(self.group.delete(cx.time_of_day_ms()));
+        records.extend(self.group.delete(cx.wall_clock_ms()));
         cx.out.write(group_id, records, Completion::GroupDeleted(token));
     }
 }

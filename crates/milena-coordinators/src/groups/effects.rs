@@ -176,7 +176,7 @@ pub(crate) struct Submission<R> {
     pub(crate) records: Vec<Record>,
     pub(crate) completion: Completion<R>,
     /// The write's role in a transaction.
-    pub(crate) part: Option<Part>,
+    pub(crate) part: Option<TransactionPart>,
 }
 
 impl<R> Submission<R> {
@@ -187,7 +187,7 @@ impl<R> Submission<R> {
 
 /// The role of a write in a transaction.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Part {
+pub(crate) enum TransactionPart {
     /// Offsets that take effect when the transaction commits.
     Offsets(Producer, Guard),
     /// The commit or abort marker.

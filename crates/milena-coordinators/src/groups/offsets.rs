@@ -3,7 +3,7 @@
 mod expiry;
 mod requests;
 mod store;
-mod undecided;
+mod transactional;
 
 pub(crate) use expiry::ExpiryBase;
 pub use requests::{
@@ -12,4 +12,4 @@ pub use requests::{
 };
 pub use store::CommittedOffset;
 pub(crate) use store::Offsets;
-pub(crate) use undecided::UndecidedOffsets;
+pub(crate) use transactional::TransactionalOffsets;

@@ -22,7 +22,7 @@ mod targets;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use heartbeat::Waiting;
+use heartbeat::PendingRequest;
 use jobs::Running;
 
 pub use assignor::{Assigned, Assigning};
@@ -71,7 +71,7 @@ pub(crate) struct Group<R> {
     /// The session deadline of each member.
     sessions: BTreeMap<Arc<str>, i64>,
     /// Heartbeats that wait for the target assignment.
-    waiting: Vec<Waiting<R>>,
+    waiting: Vec<PendingRequest<R>>,
     /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
     /// Time of the last non-empty assignment.
@@ -200,7 +200,8 @@ impl<R> Group<R> {
     /// Fails all pending requests with `error`.
     pub(crate) fn unload(mut self, error: Error, replies: &mut Vec<(R, Response)>) {
         replies.extend(self.running.as_mut().and_then(|running| running.give_up(error)));
-        let failed = |waiting: Waiting<R>| (waiting.token, Response::ShareHeartbeat(Err(error.into())));
+        let failed =
+            |waiting: PendingRequest<R>| (waiting.token, Response::ShareHeartbeat(Err(error.into())));
         replies.extend(self.waiting.into_iter().map(failed));
     }
 
@@ -230,7 +231,7 @@ impl<R> Group<R> {
         if let Some(running) = self.running.as_mut().filter(|running| running.deadline_ms() <= cx.now_ms) {
             cx.out.replies.extend(running.give_up(Error::CoordinatorNotAvailable));
         }
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
         let waiting = self.waiting.iter().map(|waiting| waiting.deadline_ms);
         let running = self.running.as_ref().map(Running::deadline_ms);
         self.wake_at_ms =

@@ -10,7 +10,6 @@
 //! (`response`). A member gets a task only when no other member runs it and no other thread of its process
 //! holds the task's state directory.
 
-mod answer;
 mod assignment;
 mod assignor;
 mod config;
@@ -21,6 +20,7 @@ mod liveness;
 mod offsets;
 mod reconcile;
 mod requests;
+mod response;
 mod state;
 mod warmup;
 
@@ -29,7 +29,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use answer::Waiting;
 pub use assignment::{Assigned, Assigning};
 pub use config::{Config, GroupConfig};
 use layout::Layout;
@@ -38,6 +37,7 @@ pub use requests::{
     DescribedMember, Description, EndpointPartitions, Heartbeat, HeartbeatRequest, HeartbeatResponse,
     MAX_TASKS, Status, StatusCode, TaskOffsets,
 };
+use response::PendingRequest;
 pub(crate) use state::State;
 
 use crate::groups::Error;
@@ -56,7 +56,7 @@ pub struct Group<R> {
     state: State,
     sessions: BTreeMap<Arc<str>, Session>,
     /// Heartbeats that wait for the target assignment.
-    waiting: Vec<Waiting<R>>,
+    waiting: Vec<PendingRequest<R>>,
     /// The running assignment job.
     assigning: Option<Arc<Assigning>>,
     /// The topology, resolved against the latest topic snapshot.
@@ -133,7 +133,8 @@ impl<R> Group<R> {
 
     /// Fails all pending requests with `error`.
     pub(crate) fn unload(self, error: Error, replies: &mut Vec<(R, Response)>) {
-        let failed = |waiting: Waiting<R>| (waiting.token, Response::StreamsHeartbeat(Err(error.into())));
+        let failed =
+            |waiting: PendingRequest<R>| (waiting.token, Response::StreamsHeartbeat(Err(error.into())));
         replies.extend(self.waiting.into_iter().map(failed));
     }
 

@@ -110,7 +110,7 @@ impl SharePartition {
             Some(AcknowledgeType::Gap) => run.set_state(RecordState::Archived),
             Some(AcknowledgeType::Accept) => run.set_state(RecordState::Acknowledged),
             Some(AcknowledgeType::Release) => run.release(limits),
-            Some(AcknowledgeType::Reject) => run.give_up(Cause::Rejected, limits),
+            Some(AcknowledgeType::Reject) => run.archive(Cause::Rejected, limits),
             Some(AcknowledgeType::Renew) | None => {
                 if let RecordState::Acquired { until_ms, .. } = &mut run.state {
                     *until_ms = now_ms.saturating_add(limits.lock_ms);

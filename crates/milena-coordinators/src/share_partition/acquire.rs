@@ -6,7 +6,7 @@ use super::{Limits, RecordState, Run, SharePartition};
 
 /// The limits of a share fetch.
 #[derive(Debug, Clone, Copy)]
-pub struct Wish {
+pub struct FetchLimits {
     /// Maximum number of records to acquire.
     pub max_records: i64,
     /// Approximate number of records per span of new records.
@@ -39,23 +39,23 @@ impl SharePartition {
     #[must_use]
     pub fn next_offset(&self, limits: &Limits) -> Option<i64> {
         let again = self.runs.iter().find(|run| run.is_available()).map(|run| run.offsets.start);
-        again.or((self.room(limits) > 0).then_some(self.end_offset))
+        again.or((self.remaining_capacity(limits) > 0).then_some(self.end_offset))
     }
 
     /// Returns the offsets to read from the log for a fetch.
     #[must_use]
-    pub fn offsets_to_read(&self, wish: &Wish, limits: &Limits) -> Option<Range<i64>> {
-        let (start, mut missing) = (self.next_offset(limits)?, wish.max_records);
+    pub fn offsets_to_read(&self, fetch: &FetchLimits, limits: &Limits) -> Option<Range<i64>> {
+        let (start, mut missing) = (self.next_offset(limits)?, fetch.max_records);
         let mut end = start;
         for run in self.runs.iter().filter(|run| run.is_available()) {
             if run.count() >= missing {
-                let takes_span = !wish.is_strict && run.deliveries > 0;
+                let takes_span = !fetch.is_strict && run.deliveries > 0;
                 return Some(start..if takes_span { run.span.end } else { run.offsets.start + missing });
             }
             missing -= run.count();
             end = run.offsets.end;
         }
-        let new = missing.min(self.room(limits));
+        let new = missing.min(self.remaining_capacity(limits));
         Some(start..if new > 0 { self.end_offset.saturating_add(new) } else { end })
     }
 
@@ -64,7 +64,7 @@ impl SharePartition {
     pub fn acquire(
         &mut self,
         member_id: &Arc<str>,
-        wish: &Wish,
+        fetch: &FetchLimits,
         (from, batches): (i64, &[LogBatch]),
         now_ms: i64,
         limits: &Limits,
@@ -72,12 +72,12 @@ impl SharePartition {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Vec::new() };
         let read = first.offsets.start..last.offsets.end;
         self.skip_missing(from..read.start);
-        if let Some(wanted) = self.offsets_to_read(wish, limits).filter(|_| read.start <= self.end_offset) {
-            self.put_in_flight(end_for(wish, wanted.end, batches).min(read.end), wish, batches);
+        if let Some(wanted) = self.offsets_to_read(fetch, limits).filter(|_| read.start <= self.end_offset) {
+            self.put_in_flight(end_for(fetch, wanted.end, batches).min(read.end), fetch, batches);
         }
         let aborted = batches.iter().filter(|batch| batch.is_aborted).map(|batch| batch.offsets.clone());
         self.archive_available(&aborted.collect::<Vec<_>>());
-        let acquired = self.choose(wish, &read, batches, limits);
+        let acquired = self.choose(fetch, &read, batches, limits);
         let offsets: Vec<_> = acquired.iter().map(|acquired| acquired.offsets.clone()).collect();
         let until_ms = now_ms.saturating_add(limits.lock_ms);
         self.change(&offsets, &mut |run, _| {
@@ -88,15 +88,15 @@ impl SharePartition {
     }
 
     /// Returns how many more records may be in flight.
-    fn room(&self, limits: &Limits) -> i64 {
+    fn remaining_capacity(&self, limits: &Limits) -> i64 {
         limits.max_in_flight - (self.end_offset - self.start_offset())
     }
 
     /// Advances the end offset to `end`, in spans that end at batch boundaries.
-    fn put_in_flight(&mut self, end: i64, wish: &Wish, batches: &[LogBatch]) {
+    fn put_in_flight(&mut self, end: i64, fetch: &FetchLimits, batches: &[LogBatch]) {
         let starts = batches.iter().map(|batch| batch.offsets.start);
-        for start in starts.filter(|start| !wish.is_strict && *start < end) {
-            if start - self.end_offset >= wish.batch_size.max(1) {
+        for start in starts.filter(|start| !fetch.is_strict && *start < end) {
+            if start - self.end_offset >= fetch.batch_size.max(1) {
                 self.runs.push(Run::unseen(self.end_offset..start));
                 self.end_offset = start;
             }
@@ -110,14 +110,20 @@ impl SharePartition {
     /// Chooses the records to deliver. Records that failed repeatedly are delivered separately, half as many
     /// each time and one by one on the last attempt. So a record that crashes its consumer does not take its
     /// neighbors to the dead-letter topic.
-    fn choose(&self, wish: &Wish, read: &Range<i64>, batches: &[LogBatch], limits: &Limits) -> Vec<Acquired> {
+    fn choose(
+        &self,
+        fetch: &FetchLimits,
+        read: &Range<i64>,
+        batches: &[LogBatch],
+        limits: &Limits,
+    ) -> Vec<Acquired> {
         let often = (limits.max_deliveries.saturating_add(1) / 2).max(2);
         let (mut chosen, mut count) = (Vec::<Acquired>::new(), 0);
         for span in self.runs.chunk_by(|one, next| one.span == next.span) {
             let part = |run: &Run| run.offsets.start.max(read.start)..run.offsets.end.min(read.end);
             let available = span.iter().filter(|run| run.is_available() && !part(run).is_empty());
             let fails_often = available.clone().any(|run| run.deliveries >= often);
-            if count >= wish.max_records || (fails_often && count > 0) {
+            if count >= fetch.max_records || (fails_often && count > 0) {
                 break;
             }
             let (before, mut share) = (count, None);
@@ -132,9 +138,9 @@ impl SharePartition {
                 if let Some(share) = if is_last_time { Some(1) } else { share } {
                     end = end.min(start.saturating_add(share - taken));
                 }
-                if wish.is_strict || run.deliveries == 0 {
-                    let missing = wish.max_records - count;
-                    let most = end_for(wish, start.saturating_add(missing), batches);
+                if fetch.is_strict || run.deliveries == 0 {
+                    let missing = fetch.max_records - count;
+                    let most = end_for(fetch, start.saturating_add(missing), batches);
                     end = end.min(if missing > 0 { most } else { start });
                 }
                 if end <= start {
@@ -161,8 +167,8 @@ impl SharePartition {
 
 /// Rounds `end` up to the end of its batch unless the fetch is strict, because the whole batch is sent
 /// anyway.
-fn end_for(wish: &Wish, end: i64, batches: &[LogBatch]) -> i64 {
+fn end_for(fetch: &FetchLimits, end: i64, batches: &[LogBatch]) -> i64 {
     let begun = batches.partition_point(|batch| batch.offsets.start < end);
     let last = begun.checked_sub(1).and_then(|last| batches.get(last));
-    last.filter(|_| !wish.is_strict).map_or(end, |batch| batch.offsets.end.max(end))
+    last.filter(|_| !fetch.is_strict).map_or(end, |batch| batch.offsets.end.max(end))
 }

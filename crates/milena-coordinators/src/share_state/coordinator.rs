@@ -43,7 +43,7 @@ pub enum Event {
 
 /// The type of a pending record, which determines its effect on pruning once it is committed.
 #[derive(Debug)]
-enum Written {
+enum RecordKind {
     Snapshot(SharePartitionKey),
     Tombstone(SharePartitionKey),
     Update,
@@ -51,7 +51,7 @@ enum Written {
 
 /// A response that waits for records to be committed.
 #[derive(Debug)]
-struct Waiting<T> {
+struct PendingResponse<T> {
     write: WriteId,
     until_ms: i64,
     token: T,
@@ -71,8 +71,8 @@ pub struct Coordinator<T> {
     cold_before: i64,
     /// The remaining cold snapshot rounds until the next change. This keeps an idle log from growing.
     cold_rounds_left: u8,
-    uncommitted: VecDeque<Written>,
-    waiting: VecDeque<Waiting<T>>,
+    uncommitted: VecDeque<RecordKind>,
+    waiting: VecDeque<PendingResponse<T>>,
     next_write: u64,
     pruned_ms: i64,
     cold_snapshots_ms: i64,
@@ -81,7 +81,7 @@ pub struct Coordinator<T> {
 
 impl<T> Coordinator<T> {
     /// Handles a request, and responds once all earlier writes are committed.
-    pub fn ask(
+    pub fn handle(
         &mut self,
         key: &SharePartitionKey,
         request: &Request,
@@ -95,7 +95,7 @@ impl<T> Coordinator<T> {
         } else {
             let write = WriteId(self.next_write.wrapping_sub(1));
             let until_ms = now_ms.saturating_add(self.config.write_timeout_ms);
-            self.waiting.push_back(Waiting { write, until_ms, token, response });
+            self.waiting.push_back(PendingResponse { write, until_ms, token, response });
         }
     }
 
@@ -202,7 +202,7 @@ impl<T> Coordinator<T> {
             self.snapshot(key, now_ms, effects);
         } else {
             let record = stored.update(key, update);
-            self.append(record, Written::Update, now_ms, effects);
+            self.append(record, RecordKind::Update, now_ms, effects);
         }
     }
 
@@ -211,20 +211,20 @@ impl<T> Coordinator<T> {
         stored.snapshot_epoch = stored.snapshot_epoch.wrapping_add(1);
         stored.updates = 0;
         let record = stored.snapshot(key, now_ms.saturating_add(self.ahead_ms));
-        self.append(record, Written::Snapshot(key.clone()), now_ms, effects);
+        self.append(record, RecordKind::Snapshot(key.clone()), now_ms, effects);
     }
 
     fn delete(&mut self, key: &SharePartitionKey, now_ms: i64, effects: &mut Effects<T>) {
         if self.partitions.remove(key).is_some() {
             self.cold_rounds_left = COLD_ROUNDS;
-            self.append(tombstone(key), Written::Tombstone(key.clone()), now_ms, effects);
+            self.append(tombstone(key), RecordKind::Tombstone(key.clone()), now_ms, effects);
         }
     }
 
     fn append(
         &mut self,
         record: Result<LogRecord, EncodeError>,
-        written: Written,
+        written: RecordKind,
         now_ms: i64,
         effects: &mut Effects<T>,
     ) {
@@ -357,13 +357,13 @@ impl<T> Machine for Coordinator<T> {
     fn written(&mut self, id: WriteId, base_offset: i64, _: i64, effects: &mut Effects<T>) {
         self.committed_end = base_offset.saturating_add(1);
         match self.uncommitted.pop_front() {
-            Some(Written::Snapshot(key)) => {
+            Some(RecordKind::Snapshot(key)) => {
                 self.snapshot_offsets.insert(key, base_offset);
             }
-            Some(Written::Tombstone(key)) => {
+            Some(RecordKind::Tombstone(key)) => {
                 self.snapshot_offsets.remove(&key);
             }
-            Some(Written::Update) | None => {}
+            Some(RecordKind::Update) | None => {}
         }
         while self.waiting.front().is_some_and(|waiting| waiting.write <= id) {
             effects.replies.extend(self.waiting.pop_front().map(|done| (done.token, done.response)));

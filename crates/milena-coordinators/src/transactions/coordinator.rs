@@ -75,7 +75,7 @@ pub(super) struct Slot {
     /// When the open transaction times out.
     pub(super) times_out_ms: Option<i64>,
     /// The partitions that still need the marker.
-    pub(super) untold: Topics,
+    pub(super) unmarked: Topics,
 }
 
 impl Slot {
@@ -155,7 +155,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Returns the wall-clock time.
-    pub(super) fn time_of_day(&self, now_ms: i64) -> i64 {
+    pub(super) fn wall_clock_ms(&self, now_ms: i64) -> i64 {
         now_ms.saturating_add(self.ahead_ms)
     }
 
@@ -179,13 +179,13 @@ impl<R> Coordinator<R> {
         let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT && !next.is_in_doubt;
         let times_out_ms = waits.then(|| {
             let timeout_ms = i64::from(next.timeout_ms.max(0));
-            let passed_ms = self.time_of_day(now_ms).saturating_sub(next.started_ms);
+            let passed_ms = self.wall_clock_ms(now_ms).saturating_sub(next.started_ms);
             // Clamp, because the wall clock may have been adjusted.
             now_ms.saturating_add(timeout_ms.saturating_sub(passed_ms).clamp(0, timeout_ms))
         });
         self.timers.extend(times_out_ms.map(|at_ms| (at_ms, id.clone())));
-        let untold = if next.state.is_ending() { next.partitions.clone() } else { Topics::new() };
-        if untold.is_empty() {
+        let unmarked = if next.state.is_ending() { next.partitions.clone() } else { Topics::new() };
+        if unmarked.is_empty() {
             self.ending.remove(id);
             if let Some(pause) = &mut self.pause {
                 pause.draining.remove(id);
@@ -193,7 +193,7 @@ impl<R> Coordinator<R> {
         } else {
             self.ending.insert(id.clone());
         }
-        let slot = Slot { now: next, is_changing: false, times_out_ms, untold };
+        let slot = Slot { now: next, is_changing: false, times_out_ms, unmarked };
         self.slot_bytes += slot.memory_bytes(id);
         if let Some(replaced) = self.slots.insert(id.clone(), slot) {
             self.slot_bytes = self.slot_bytes.saturating_sub(replaced.memory_bytes(id));
@@ -213,7 +213,7 @@ impl<R> Coordinator<R> {
         self.next_write = self.next_write.wrapping_add(1);
         match record::encode(id, next.as_ref()) {
             Ok(record) => {
-                let (timestamp_ms, records) = (self.time_of_day(now_ms), vec![record]);
+                let (timestamp_ms, records) = (self.wall_clock_ms(now_ms), vec![record]);
                 effects.writes.push(Write { id: write, timestamp_ms, records, transaction: None });
             }
             Err(_) => effects.is_unwritable = true,
@@ -228,7 +228,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Fails requests whose write has not committed in time. The write may still commit later.
-    fn give_up_waiting(&mut self, now_ms: i64, effects: &mut Effects<R>) {
+    fn time_out_writes(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while let Some((deadline_ms, write)) = self.deadlines.front().copied() {
             if deadline_ms > now_ms {
                 return;
@@ -245,7 +245,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Fails held requests whose deadline has passed.
-    fn let_go(&mut self, now_ms: i64, effects: &mut Effects<R>) {
+    fn time_out_held(&mut self, now_ms: i64, effects: &mut Effects<R>) {
         while self.held_until.front().is_some_and(|(until_ms, _)| *until_ms <= now_ms) {
             let Some((_, id)) = self.held_until.pop_front() else { return };
             let (due, waiting) = self
@@ -282,8 +282,8 @@ impl<R> Coordinator<R> {
     }
 
     fn forget_unused(&mut self, now_ms: i64, effects: &mut Effects<R>) {
-        let believed_ms = self.time_of_day(now_ms).saturating_sub(self.doubted_ms);
-        let before_ms = believed_ms.saturating_sub(self.config.id_expiration_ms);
+        let trusted_ms = self.wall_clock_ms(now_ms).saturating_sub(self.doubted_ms);
+        let before_ms = trusted_ms.saturating_sub(self.config.id_expiration_ms);
         let is_unused = |slot: &Slot| {
             let rests = matches!(slot.now.state, State::Empty | State::CompleteCommit | State::CompleteAbort);
             rests && !slot.is_changing && slot.now.updated_ms <= before_ms
@@ -335,8 +335,8 @@ impl<R> Machine for Coordinator<R> {
     }
 
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<R>) {
-        self.give_up_waiting(now_ms, effects);
-        self.let_go(now_ms, effects);
+        self.time_out_writes(now_ms, effects);
+        self.time_out_held(now_ms, effects);
         self.abort_timed_out(now_ms, effects);
         if self.pause.as_ref().is_some_and(|pause| pause.until_ms <= now_ms) {
             self.end_pause(effects);
@@ -358,7 +358,7 @@ impl<R> Machine for Coordinator<R> {
                 effects.events.push(Event::Initialized { id: id.clone(), producer: next.producer });
             }
             self.set(&id, next, now_ms);
-            self.tell_partitions(&id, now_ms, effects);
+            self.advance_markers(&id, now_ms, effects);
         } else if let Some(removed) = self.slots.remove(&id) {
             self.slot_bytes = self.slot_bytes.saturating_sub(removed.memory_bytes(&id));
             if self.slots.len() <= self.slots.capacity() / 4 {

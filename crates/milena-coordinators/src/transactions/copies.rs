@@ -36,7 +36,7 @@ impl<R> Coordinator<R> {
     }
 
     pub(super) fn adopted(&mut self, request: &Adopt, now_ms: i64) -> Result<Outcome, Error> {
-        let time_of_day = self.time_of_day(now_ms);
+        let wall_clock_ms = self.wall_clock_ms(now_ms);
         let known = self.describe(&request.id).map(|known| known.producer);
         if request.replaces.is_some_and(|replaces| replaces != known) {
             return Err(Error::ProducerFenced);
@@ -47,7 +47,7 @@ impl<R> Coordinator<R> {
             Some(slot) if slot.now.state == State::Ongoing => {
                 return match request.replaces {
                     Some(_) => Err(Error::ProducerFenced),
-                    None => Ok(Outcome::Fence(slot.now.fenced(time_of_day))),
+                    None => Ok(Outcome::Fence(slot.now.fenced(wall_clock_ms))),
                 };
             }
             Some(slot) => slot.now.clone(),
@@ -65,7 +65,7 @@ impl<R> Coordinator<R> {
                 Some(true) => State::CompleteCommit,
                 Some(false) => State::CompleteAbort,
             },
-            updated_ms: time_of_day,
+            updated_ms: wall_clock_ms,
             marker_epoch: last.marker_epoch,
             ..Transaction::new(request.producer.id, request.timeout_ms.unwrap_or(last.timeout_ms))
         };
@@ -74,11 +74,17 @@ impl<R> Coordinator<R> {
 
     /// Responds once the id has no pending change. This avoids sending the source a request whose result
     /// could not be copied.
-    pub fn wait_for_rest(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
-        self.serve(Request::Rest(id.to_owned()), token, now_ms.saturating_add(HOLD_MS), now_ms, effects);
+    pub fn wait_until_idle(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        self.serve(
+            Request::WaitUntilIdle(id.to_owned()),
+            token,
+            now_ms.saturating_add(HOLD_MS),
+            now_ms,
+            effects,
+        );
     }
 
-    pub(super) fn rested(&self, id: &str) -> Result<Outcome, Error> {
+    pub(super) fn check_idle(&self, id: &str) -> Result<Outcome, Error> {
         let slot = self.slots.get(id).ok_or(Error::TransactionalIdNotFound)?;
         if slot.is_busy() {
             Err(Error::ConcurrentTransactions)
@@ -87,18 +93,18 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Records that the source is about to be asked to commit. If this broker fails before it hears the outcome, the next
+    /// Records that the source is about to be asked to commit. If this broker fails before it learns the outcome, the next
     /// coordinator repeats the request instead of aborting the partitions that only this cluster has.
     pub fn begin_commit(&mut self, request: &End, token: R, now_ms: i64, effects: &mut Effects<R>) {
         let open = self.slots.get(request.id.as_str()).filter(|slot| {
             !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == request.producer
         });
         let outcome = open.ok_or(Error::ConcurrentTransactions).map(|slot| {
-            let (generation, updated_ms) = (request.generation, self.time_of_day(now_ms));
+            let (generation, updated_ms) = (request.generation, self.wall_clock_ms(now_ms));
             let next = Transaction { is_in_doubt: true, generation, updated_ms, ..slot.now.clone() };
             Outcome::Change(next, Ok(request.producer))
         });
-        self.carry_out(&request.id, outcome, token, now_ms, effects);
+        self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
     /// Delays the timeout of an open transaction until at least `until_ms`, because the source may be ending
@@ -116,7 +122,7 @@ impl<R> Coordinator<R> {
     /// Aborts an open transaction as if it had timed out.
     pub fn abort(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
         let open = self.slots.get(id).filter(|slot| !slot.is_changing && slot.now.state == State::Ongoing);
-        if let Some(next) = open.map(|slot| slot.now.fenced(self.time_of_day(now_ms))) {
+        if let Some(next) = open.map(|slot| slot.now.fenced(self.wall_clock_ms(now_ms))) {
             self.change(id, Some(next), None, now_ms, effects);
         }
     }

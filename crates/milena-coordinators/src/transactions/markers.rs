@@ -36,7 +36,7 @@ impl Marker {
 
 /// A decided transaction and the partitions that still need its marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Untold {
+pub struct PendingMarkers {
     /// The transactional id.
     pub id: Arc<str>,
     /// The marker to write.
@@ -48,16 +48,16 @@ pub struct Untold {
 impl<R> Coordinator<R> {
     /// Returns the markers to send. A marker is listed until [`Coordinator::marker_written`] has covered all
     /// its partitions.
-    pub fn markers(&self) -> impl Iterator<Item = Untold> {
+    pub fn markers(&self) -> impl Iterator<Item = PendingMarkers> {
         self.ending.iter().filter_map(|id| {
             let slot = self.slots.get(id).filter(|slot| !slot.is_changing && !self.holds_back(id, slot))?;
             let marker = self.marker(slot);
-            Some(Untold { id: id.clone(), marker, partitions: slot.untold.clone() })
+            Some(PendingMarkers { id: id.clone(), marker, partitions: slot.unmarked.clone() })
         })
     }
 
     /// Reports that partitions of `topic` have the marker or no longer exist.
-    pub fn told(
+    pub fn marker_written(
         &mut self,
         id: &Arc<str>,
         marker: Marker,
@@ -70,24 +70,24 @@ impl<R> Coordinator<R> {
             return;
         }
         let Some(slot) = self.slots.get_mut(id) else { return };
-        if let Some(untold) = slot.untold.get_mut(topic) {
-            untold.retain(|partition| !partitions.contains(partition));
-            if untold.is_empty() {
-                slot.untold.remove(topic);
+        if let Some(unmarked) = slot.unmarked.get_mut(topic) {
+            unmarked.retain(|partition| !partitions.contains(partition));
+            if unmarked.is_empty() {
+                slot.unmarked.remove(topic);
             }
         }
-        if slot.untold.is_empty() {
-            self.tell_partitions(id, now_ms, effects);
+        if slot.unmarked.is_empty() {
+            self.advance_markers(id, now_ms, effects);
         }
     }
 
     /// Reports that a marker's write has an unknown outcome. The retry uses a higher coordinator epoch, so
     /// that the delayed marker cannot end a later transaction. That epoch is persisted first, so it is never
     /// reused.
-    pub fn lost(&mut self, id: &Arc<str>, marker: Marker, now_ms: i64, effects: &mut Effects<R>) {
+    pub fn retry_marker(&mut self, id: &Arc<str>, marker: Marker, now_ms: i64, effects: &mut Effects<R>) {
         let Some(slot) = self.slots.get(id).filter(|_| self.is_due(id, marker)) else { return };
         let mut next = slot.now.clone();
-        next.partitions.clone_from(&slot.untold);
+        next.partitions.clone_from(&slot.unmarked);
         next.marker_epoch = marker.coordinator_epoch.saturating_add(1);
         self.change(id, Some(next), None, now_ms, effects);
     }
@@ -108,12 +108,12 @@ impl<R> Coordinator<R> {
     }
 
     /// Advances a decided transaction: requests its markers, or completes it once all are written.
-    pub(super) fn tell_partitions(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
+    pub(super) fn advance_markers(&mut self, id: &Arc<str>, now_ms: i64, effects: &mut Effects<R>) {
         let Some(slot) = self.slots.get(id).filter(|slot| slot.now.state.is_ending()) else { return };
-        if !slot.untold.is_empty() {
+        if !slot.unmarked.is_empty() {
             return effects.events.push(Event::MarkersDue);
         }
-        let next = slot.now.completed(self.time_of_day(now_ms));
+        let next = slot.now.completed(self.wall_clock_ms(now_ms));
         self.ending.remove(id);
         self.change(id, Some(next), None, now_ms, effects);
     }

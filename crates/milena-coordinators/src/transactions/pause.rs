@@ -46,7 +46,7 @@ impl<R> Coordinator<R> {
     /// Returns a transactional id that committed before `before_ms` and still lacks markers.
     #[must_use]
     pub fn slow_commit(&self, before_ms: i64) -> Option<Arc<str>> {
-        let before_ms = self.time_of_day(before_ms);
+        let before_ms = self.wall_clock_ms(before_ms);
         self.committing().find(|(_, slot)| slot.now.updated_ms < before_ms).map(|(id, _)| id.clone())
     }
 

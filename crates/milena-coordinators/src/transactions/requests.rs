@@ -75,7 +75,7 @@ pub(super) enum Request {
     Add(Add),
     Adopt(Adopt),
     /// Only waits until this id has no pending change.
-    Rest(String),
+    WaitUntilIdle(String),
 }
 
 impl Request {
@@ -84,7 +84,7 @@ impl Request {
             Self::Init(request) => &request.id,
             Self::Add(request) => &request.id,
             Self::Adopt(request) => &request.id,
-            Self::Rest(id) => id,
+            Self::WaitUntilIdle(id) => id,
         }
     }
 }
@@ -94,7 +94,7 @@ impl Request {
 pub(super) struct Held<R> {
     pub(super) request: Request,
     pub(super) token: R,
-    /// The deadline after which the client is told to retry.
+    /// The deadline after which the request fails with a retriable error.
     pub(super) until_ms: i64,
 }
 
@@ -122,10 +122,10 @@ impl<R> Coordinator<R> {
         if request.timeout_ms.is_some() && !(1..=self.config.max_timeout_ms).contains(&timeout_ms) {
             return Err(Error::InvalidTransactionTimeout);
         }
-        let time_of_day = self.time_of_day(now_ms);
+        let wall_clock_ms = self.wall_clock_ms(now_ms);
         let Some(slot) = self.slots.get(request.id.as_str()) else {
             let transaction = Transaction::new(request.new_id, timeout_ms);
-            let next = transaction.initialized(None, request.new_id, timeout_ms, time_of_day)?;
+            let next = transaction.initialized(None, request.new_id, timeout_ms, wall_clock_ms)?;
             self.set(&request.id.as_str().into(), transaction, now_ms);
             let answer = Ok(next.producer);
             return Ok(Outcome::Change(next, answer));
@@ -141,11 +141,11 @@ impl<R> Coordinator<R> {
             }
             // Reached only if the mirror's source can no longer be asked. The producer had asked for the commit.
             if slot.now.is_in_doubt {
-                return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, time_of_day)));
+                return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, wall_clock_ms)));
             }
-            return Ok(Outcome::Fence(slot.now.fenced(time_of_day)));
+            return Ok(Outcome::Fence(slot.now.fenced(wall_clock_ms)));
         }
-        let next = slot.now.initialized(request.producer, request.new_id, timeout_ms, time_of_day)?;
+        let next = slot.now.initialized(request.producer, request.new_id, timeout_ms, wall_clock_ms)?;
         let answer = Ok(next.producer);
         Ok(Outcome::Change(next, answer))
     }
@@ -169,7 +169,7 @@ impl<R> Coordinator<R> {
             Request::Init(request) => self.initialized(request, now_ms),
             Request::Add(request) => self.added(request, now_ms),
             Request::Adopt(request) => self.adopted(request, now_ms),
-            Request::Rest(id) => self.rested(id),
+            Request::WaitUntilIdle(id) => self.check_idle(id),
         };
         let id: Arc<str> = request.id().into();
         match outcome {
@@ -180,7 +180,7 @@ impl<R> Coordinator<R> {
                 self.change(&id, Some(next), None, now_ms, effects);
                 self.hold(&id, Held { request, token, until_ms });
             }
-            outcome => self.carry_out(&id, outcome, token, now_ms, effects),
+            outcome => self.apply_outcome(&id, outcome, token, now_ms, effects),
         }
     }
 
@@ -195,7 +195,7 @@ impl<R> Coordinator<R> {
         if slot.now.state == State::Ongoing && slot.now.has(partitions) {
             return Ok(Outcome::Answer(*producer));
         }
-        let next = slot.now.with_partitions(partitions, *generation, self.time_of_day(now_ms));
+        let next = slot.now.with_partitions(partitions, *generation, self.wall_clock_ms(now_ms));
         Ok(Outcome::Change(next, Ok(*producer)))
     }
 
@@ -220,7 +220,7 @@ impl<R> Coordinator<R> {
             Generation::First => self.ended(request, now_ms),
             Generation::EpochPerTransaction => self.ended_with_its_epoch(request, now_ms),
         };
-        self.carry_out(&request.id, outcome, token, now_ms, effects);
+        self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
     fn ended(&self, request: &End, now_ms: i64) -> Result<Outcome, Error> {
@@ -254,7 +254,7 @@ impl<R> Coordinator<R> {
         match (slot.now.state, request.is_commit) {
             (State::Ongoing | State::Empty, _) if is_repeated => Err(Error::ProducerFenced),
             (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_repeated => {
-                let next = slot.now.with_epoch_to_give(request.new_id);
+                let next = slot.now.with_usable_epoch(request.new_id);
                 Ok(next.map_or(Outcome::Answer(slot.now.producer), |next| {
                     let answer = Ok(next.producer);
                     Outcome::Change(next, answer)
@@ -267,7 +267,7 @@ impl<R> Coordinator<R> {
     }
 
     fn decide(&self, slot: &Slot, request: &End, now_ms: i64) -> Outcome {
-        let now_ms = self.time_of_day(now_ms);
+        let now_ms = self.wall_clock_ms(now_ms);
         let next = slot.now.ended(request.is_commit, request.generation, request.new_id, now_ms);
         let producer = next.completed(now_ms).producer;
         Outcome::Change(next, Ok(producer))
@@ -280,7 +280,7 @@ impl<R> Coordinator<R> {
         self.slots.get(id).ok_or(Error::InvalidProducerIdMapping)
     }
 
-    pub(super) fn carry_out(
+    pub(super) fn apply_outcome(
         &mut self,
         id: &str,
         outcome: Result<Outcome, Error>,

@@ -163,7 +163,7 @@ impl Transaction {
             // The request is a retry, or the transaction timed out. No other producer has been initialized
             // since, because that would have cleared `last_epoch`.
             Some(expected) if expected.epoch == self.last_epoch => {
-                (self.with_epoch_to_give(new_id).map_or(present, |next| next.producer), self.last_epoch)
+                (self.with_usable_epoch(new_id).map_or(present, |next| next.producer), self.last_epoch)
             }
             Some(_) => return Err(Error::ProducerFenced),
         };
@@ -182,7 +182,7 @@ impl Transaction {
 
     /// Returns the state with `new_id` if a timeout used up the reserved fencing epoch, or `None` if the
     /// producer can continue.
-    pub(super) fn with_epoch_to_give(&self, new_id: i64) -> Option<Self> {
+    pub(super) fn with_usable_epoch(&self, new_id: i64) -> Option<Self> {
         let is_fenced_for_good = self.producer.epoch > LAST_EPOCH;
         is_fenced_for_good.then(|| Self {
             producer: self.next_producer(new_id),

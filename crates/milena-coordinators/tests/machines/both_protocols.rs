@@ -27,7 +27,7 @@ impl Group {
     fn new(config: Config) -> Self {
         let mut world = World::new(Config { initial_rebalance_delay_ms: 0, ..config });
         let topics = TopicList([("a".to_owned(), 4)].into());
-        world.coordinator.see_topics(1, || Arc::new(topics));
+        world.coordinator.update_topics(1, || Arc::new(topics));
         Self(world)
     }
 
@@ -125,7 +125,7 @@ fn with_user_data() -> Bytes {
 }
 
 #[test]
-fn a_consumer_with_the_group_id_of_a_streams_application_leaves_that_alone() {
+fn consumer_cannot_upgrade_streams_application_group() {
     let mut group = Group::new(eager());
     let joined = group.join("", "stream");
     let refused = group.join_consumer("k").unwrap_err();
@@ -140,7 +140,7 @@ fn a_consumer_with_the_group_id_of_a_streams_application_leaves_that_alone() {
 }
 
 #[test]
-fn a_streams_application_is_refused_where_consumers_have_its_group_id() {
+fn streams_application_cannot_join_consumer_group() {
     let mut group = Group::new(eager());
     group.join_consumer("k").unwrap();
     assert_eq!(group.join("", "stream").error, Some(Error::InconsistentGroupProtocol));
@@ -148,7 +148,7 @@ fn a_streams_application_is_refused_where_consumers_have_its_group_id() {
 }
 
 #[test]
-fn a_group_goes_over_unless_its_assignor_says_more_than_partitions() {
+fn group_upgrades_unless_assignor_needs_user_data() {
     for (assignor, goes_over) in
         [("range", false), ("of-our-own", false), ("cooperative-sticky", true), ("sticky", true)]
     {
@@ -162,7 +162,7 @@ fn a_group_goes_over_unless_its_assignor_says_more_than_partitions() {
 }
 
 #[test]
-fn no_group_has_both_where_the_migration_policy_forbids_it() {
+fn disabled_migration_policy_rejects_mixed_groups() {
     let config = || Config { consumer_migration: Migration::by_name("DISABLED").unwrap(), ..eager() };
     let mut group = Group::new(config());
     group.join_consumer("k").unwrap();
@@ -173,7 +173,7 @@ fn no_group_has_both_where_the_migration_policy_forbids_it() {
 }
 
 #[test]
-fn a_classic_member_is_not_sent_back_and_forth_until_partitions_may_be_shared_out_again() {
+fn classic_member_does_not_rejoin_during_assignment_interval() {
     let mut group = Group::new(Config::default());
     group.0.advance_to(1);
     assert_eq!(group.join_consumer("k").unwrap().assignment.unwrap().len(), 1);

@@ -88,7 +88,7 @@ impl Script {
                     (name.to_owned(), partitions.parse().unwrap())
                 };
                 self.topics.0.extend(words.map(topic));
-                self.show_topics();
+                self.publish_topics();
             }
             "hold" => self.holds = true,
             "written" => self.world.written(),
@@ -96,7 +96,7 @@ impl Script {
             "at" => self.world.advance_to(words.next().unwrap().parse().unwrap()),
             "moved" => {
                 self.world.move_coordinator(0);
-                self.show_topics();
+                self.publish_topics();
             }
             "session" | "interval" => {
                 let mut config = eager();
@@ -162,10 +162,10 @@ impl Script {
         answer.unwrap_or_else(|| told.join("; "))
     }
 
-    fn show_topics(&mut self) {
+    fn publish_topics(&mut self) {
         // The address identifies the metadata image.
         let topics = Arc::new(self.topics.clone());
-        self.world.coordinator.see_topics(Arc::as_ptr(&topics).addr(), || topics);
+        self.world.coordinator.update_topics(Arc::as_ptr(&topics).addr(), || topics);
     }
 
     fn show(&self, member: &str, response: &Response) -> String {

@@ -172,7 +172,7 @@ impl Client {
 struct Sim {
     world: World<u64>,
     topics: TopicList,
-    pictures: usize,
+    image_id: usize,
     clients: Vec<Client>,
     /// The client index of each token.
     tokens: HashMap<u64, usize>,
@@ -185,14 +185,14 @@ impl Sim {
         let topics = TopicList([("a".to_owned(), 4), ("b".to_owned(), 2)].into());
         let clients = (0..CLIENTS).map(Client::new).collect();
         let (world, tokens) = (World::new(config), HashMap::new());
-        let mut sim = Self { world, topics, pictures: 0, clients, tokens, next_token: 0 };
-        sim.show_topics();
+        let mut sim = Self { world, topics, image_id: 0, clients, tokens, next_token: 0 };
+        sim.publish_topics();
         sim
     }
 
-    fn show_topics(&mut self) {
-        self.pictures += 1;
-        self.world.coordinator.see_topics(self.pictures, || Arc::new(self.topics.clone()));
+    fn publish_topics(&mut self) {
+        self.image_id += 1;
+        self.world.coordinator.update_topics(self.image_id, || Arc::new(self.topics.clone()));
     }
 
     fn apply(&mut self, op: Op) {
@@ -220,7 +220,7 @@ impl Sim {
             Op::Grow(is_new) => {
                 let name = if is_new { "b2" } else { "a" };
                 *self.topics.0.entry(name.to_owned()).or_default() += 1;
-                self.show_topics();
+                self.publish_topics();
             }
             Op::Advance(by_ms) => self.advance(by_ms),
             Op::Work => self.world.work_done(),
@@ -228,11 +228,11 @@ impl Sim {
             Op::Written => {}
             Op::WriteRefused(kept) => {
                 self.world.refuse_write(kept);
-                self.show_topics();
+                self.publish_topics();
             }
             Op::Move(kept) => {
                 self.world.move_coordinator(kept);
-                self.show_topics();
+                self.publish_topics();
             }
         }
         self.take_replies();
@@ -391,7 +391,7 @@ impl Sim {
     }
 
     /// Runs without faults until every partition is assigned.
-    fn calm_down(&mut self) {
+    fn run_until_stable(&mut self) {
         for _ in 0..300 {
             for index in 0..CLIENTS {
                 self.act(index);
@@ -446,6 +446,6 @@ proptest! {
         for op in ops {
             sim.apply(op);
         }
-        sim.calm_down();
+        sim.run_until_stable();
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use milena_coordinators::groups::{
-    Config, Error, OffsetChange, Response, Told,
+    Config, Error, OffsetChange, Response, SourceResponse,
     classic::{self, JoinRequest, LeavingMember, Protocol, SyncRequest},
     consumer::{self, LEAVING},
     log::{OffsetValue, Partitions},
@@ -57,7 +57,7 @@ struct Mirrored {
     here: World<usize>,
     members: [Member; 4],
     is_classic: bool,
-    is_cut: bool,
+    is_cut_over: bool,
     /// Whether heartbeats omit the owned partitions.
     is_terse: bool,
     joins: u128,
@@ -70,7 +70,7 @@ impl Mirrored {
             here: world(),
             members: Default::default(),
             is_classic,
-            is_cut: false,
+            is_cut_over: false,
             is_terse: false,
             joins: 0,
         }
@@ -78,12 +78,12 @@ impl Mirrored {
 
     fn coordinator(&mut self, is_here: bool) -> &mut World<usize> {
         let world = if is_here { &mut self.here } else { &mut self.source };
-        world.coordinator.see_topics(1, || Arc::new(TopicList([("a".to_owned(), PARTITIONS)].into())));
+        world.coordinator.update_topics(1, || Arc::new(TopicList([("a".to_owned(), PARTITIONS)].into())));
         world
     }
 
-    fn copy(&mut self, who: usize, told: Told) {
-        if who < CONNECTED_HERE && !self.is_cut {
+    fn copy(&mut self, who: usize, told: SourceResponse) {
+        if who < CONNECTED_HERE && !self.is_cut_over {
             let here = self.coordinator(true);
             here.act(|here, now_ms, effects| here.copy_members("g", told, now_ms, effects)).unwrap();
             here.act(|here, now_ms, effects| here.write_copy("g", who, now_ms, effects));
@@ -117,10 +117,10 @@ impl Mirrored {
             return self.beat(who, self.members[who].epoch);
         }
         self.joins += 1;
-        let (Member { id: member_id, epoch: generation_id, step, .. }, is_cut) =
-            (self.members[who].clone(), self.is_cut);
+        let (Member { id: member_id, epoch: generation_id, step, .. }, is_cut_over) =
+            (self.members[who].clone(), self.is_cut_over);
         let (join, group_id) = (self.join_request(who), "g".to_owned());
-        let world = self.coordinator(is_cut);
+        let world = self.coordinator(is_cut_over);
         match step.clone() {
             Step::Away | Step::Waits(_) => return,
             Step::Join => world.act(|group, now_ms, effects| group.join(join, who, now_ms, effects)),
@@ -148,14 +148,17 @@ impl Mirrored {
             }
         }
         self.members[who].step = Step::Waits(Box::new(step));
-        self.hear_answers();
+        self.handle_responses();
     }
 
-    fn hear_answers(&mut self) {
-        for (who, response) in settle(self.coordinator(self.is_cut)) {
+    fn handle_responses(&mut self) {
+        for (who, response) in settle(self.coordinator(self.is_cut_over)) {
             match response {
                 Response::Join(joined) if joined.error.is_none() => {
-                    self.copy(who, Told::Joined(Box::new((self.join_request(who), joined.clone()))));
+                    self.copy(
+                        who,
+                        SourceResponse::Joined(Box::new((self.join_request(who), joined.clone()))),
+                    );
                     let share = |place| (0..6_u8).skip(place).step_by(joined.members.len()).collect();
                     let shares = joined
                         .members
@@ -183,7 +186,7 @@ impl Mirrored {
                     let (member_id, generation_id) = (member.id.clone(), member.epoch);
                     self.copy(
                         who,
-                        Told::Assigned { member_id, generation_id, assignment: synced.assignment },
+                        SourceResponse::Assigned { member_id, generation_id, assignment: synced.assignment },
                     );
                 }
                 Response::Sync(refused) => {
@@ -217,13 +220,13 @@ impl Mirrored {
             client_host: String::new(),
         };
         request.owned.take_if(|_| self.is_terse);
-        let world = self.coordinator(self.is_cut);
+        let world = self.coordinator(self.is_cut_over);
         world.act(|group, now_ms, effects| group.consumer_heartbeat(request.clone(), who, now_ms, effects));
         let told = match settle(world).pop() {
             Some((_, Response::ConsumerHeartbeat(Ok(told)))) => told,
             other => panic!("{other:?}"),
         };
-        self.copy(who, Told::Heartbeat(Box::new((request, told.clone()))));
+        self.copy(who, SourceResponse::Heartbeat(Box::new((request, told.clone()))));
         let member = &mut self.members[who];
         (member.epoch, member.step) = (told.member_epoch, Step::Stable);
         if let Some(assignment) = told.assignment {
@@ -241,8 +244,8 @@ impl Mirrored {
             let member_id = self.members[who].id.clone();
             let leaving = vec![LeavingMember { member_id: member_id.clone(), group_instance_id: None }];
             self.source.act(|group, now_ms, effects| group.leave("g", leaving, now_ms, effects)).unwrap();
-            self.copy(who, Told::Gone(vec![member_id]));
-            self.hear_answers();
+            self.copy(who, SourceResponse::Gone(vec![member_id]));
+            self.handle_responses();
         } else {
             self.beat(who, LEAVING);
         }
@@ -251,8 +254,8 @@ impl Mirrored {
 
     /// Cuts over. Requests pending at the source are retried locally, and the directly connected member is
     /// dropped.
-    fn cut(&mut self) {
-        self.is_cut = true;
+    fn cut_over(&mut self) {
+        self.is_cut_over = true;
         self.members[CONNECTED_HERE] = Member::default();
         for member in &mut self.members {
             if let Step::Waits(step) = member.step.clone() {
@@ -261,7 +264,7 @@ impl Mirrored {
         }
     }
 
-    fn calm_down(&mut self) {
+    fn run_until_stable(&mut self) {
         let present: Vec<usize> = (0..4).filter(|who| self.members[*who].step != Step::Away).collect();
         for _ in 0..20 {
             present.iter().for_each(|who| self.act(*who));
@@ -279,7 +282,7 @@ proptest! {
     })]
 
     #[test]
-    fn members_go_on_whenever_the_cut_comes(is_classic: bool, ops in prop::collection::vec((0..12_u8, 0..4_usize), 1..80)) {
+    fn members_continue_after_cutover_at_any_point(is_classic: bool, ops in prop::collection::vec((0..12_u8, 0..4_usize), 1..80)) {
         let mut group = Mirrored::new(is_classic);
         for (op, who) in ops {
             match op {
@@ -290,21 +293,21 @@ proptest! {
                 _ => group.act(who),
             }
         }
-        group.cut();
-        group.calm_down();
+        group.cut_over();
+        group.run_until_stable();
     }
 }
 
 #[test]
-fn a_group_that_is_all_here_keeps_what_it_has() {
+fn fully_local_group_keeps_assignments_after_cutover() {
     for is_classic in [true, false] {
         let mut group = Mirrored::new(is_classic);
         (0..CONNECTED_HERE).for_each(|who| group.act(who));
-        group.calm_down();
+        group.run_until_stable();
         let before = group.members.clone();
         group.here.move_coordinator(0);
-        group.cut();
-        group.calm_down();
+        group.cut_over();
+        group.run_until_stable();
         for (before, after) in before.iter().zip(&group.members) {
             assert_eq!(before.owned, after.owned);
             assert!(!is_classic || before.epoch == after.epoch, "no rebalance");
@@ -313,10 +316,10 @@ fn a_group_that_is_all_here_keeps_what_it_has() {
 }
 
 #[test]
-fn a_heartbeat_that_was_given_up_during_the_cut_may_be_repeated() {
+fn heartbeat_timed_out_during_cutover_can_be_retried() {
     let mut group = Mirrored::new(false);
     group.act(0);
-    group.cut();
+    group.cut_over();
     group.is_terse = true;
     let epoch = group.members[0].epoch;
     for _ in 0..2 {
@@ -326,7 +329,7 @@ fn a_heartbeat_that_was_given_up_during_the_cut_may_be_repeated() {
 }
 
 #[test]
-fn an_offset_of_the_source_replaces_only_what_was_here_when_it_was_asked_for() {
+fn source_offset_does_not_overwrite_newer_local_commit() {
     let mut here = world();
     let mut copy = |offset: Option<i64>, replaces| {
         let value = offset.map(|offset| OffsetValue {

@@ -174,19 +174,19 @@ impl Sim {
             Op::Written if !self.world.writes.is_empty() => self.world.written(),
             Op::WriteFails if !self.world.writes.is_empty() => {
                 self.world.refuse_write(0);
-                self.loaded_anew();
+                self.reloaded();
             }
             Op::Written | Op::WriteFails => {}
             Op::Move(kept) => {
                 self.world.move_coordinator(kept);
-                self.loaded_anew();
+                self.reloaded();
             }
         }
         self.take_replies();
         self.check_offsets();
     }
 
-    fn loaded_anew(&mut self) {
+    fn reloaded(&mut self) {
         self.loads += 1;
         for client in &mut self.clients {
             client.may_be_unknown = true;
@@ -430,7 +430,7 @@ impl Sim {
     }
 
     /// Runs without faults and checks that all members reach the same stable generation.
-    fn calm_down(&mut self) {
+    fn run_until_stable(&mut self) {
         for _ in 0..60 {
             for index in 0..CLIENTS {
                 self.act(index);
@@ -457,12 +457,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_group_keeps_its_promises(ops in proptest::collection::vec(op(), 1..250)) {
+    fn group_invariants_hold_in_any_interleaving(ops in proptest::collection::vec(op(), 1..250)) {
         let mut sim = Sim::new();
         for op in ops {
             sim.apply(op);
         }
-        sim.calm_down();
+        sim.run_until_stable();
         sim.apply(Op::Move(usize::MAX));
         prop_assert!(sim.tokens.is_empty(), "never answered: {:?}", sim.tokens);
     }

@@ -95,7 +95,7 @@ fn five_hundred_members_share_five_thousand_partitions_in_a_few_heartbeats() {
     let topics = TopicList((0..TOPICS).map(|topic| (format!("t{topic}"), PARTITIONS)).collect());
     let mut group =
         Group { world: World::new(eager()), members: vec![(JOINING, Partitions::new()); MEMBERS + 1] };
-    group.world.coordinator.see_topics(1, || Arc::new(topics));
+    group.world.coordinator.update_topics(1, || Arc::new(topics));
 
     let joined = group.round(0..MEMBERS);
     let settled = group.round(0..MEMBERS) + group.round(0..MEMBERS);

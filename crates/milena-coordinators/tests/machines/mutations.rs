@@ -44,7 +44,7 @@ fn samples() -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn offsets_and_groups() {
+fn mutated_records_round_trip_or_fail() {
     let samples = samples();
     cases(40_000, 40_000, |random: &mut Random| {
         let (key, value) = &samples[random.below(samples.len())];

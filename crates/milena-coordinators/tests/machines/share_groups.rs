@@ -19,7 +19,7 @@ const GROUP: &str = "workers";
 struct Shares {
     world: World<()>,
     topics: TopicList,
-    picture: usize,
+    image_id: usize,
     assigning: Vec<Arc<Assigning>>,
 }
 
@@ -29,13 +29,13 @@ impl Shares {
         config.share.timeouts.assignment_interval_ms = 0;
         config.share.max_size = 3;
         let topics = TopicList(topics.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect());
-        Self { world: World::new(config), topics, picture: 0, assigning: Vec::new() }
+        Self { world: World::new(config), topics, image_id: 0, assigning: Vec::new() }
     }
 
     fn act(&mut self, action: impl FnOnce(&mut Coordinator<()>, i64, &mut Effects<()>)) {
-        self.picture += 1;
+        self.image_id += 1;
         self.world.act(|coordinator, now_ms, effects| {
-            coordinator.see_topics(self.picture, || Arc::new(self.topics.clone()));
+            coordinator.update_topics(self.image_id, || Arc::new(self.topics.clone()));
             action(coordinator, now_ms, effects);
             for event in &effects.events {
                 if let Event::AssignShares(work) = event {
@@ -132,7 +132,7 @@ fn indexes(job: &StateJob) -> Vec<i32> {
 }
 
 #[test]
-fn a_job_waits_for_its_record_and_a_member_for_the_job() {
+fn job_waits_for_commit_and_heartbeat_waits_for_job() {
     let mut shares = Shares::new(&[("jobs", 2)]);
     shares.send("a", 0, &["jobs"]);
     assert!(shares.world.coordinator.take_share_jobs().is_empty());
@@ -158,7 +158,7 @@ fn a_member_is_answered_without_partitions_while_share_coordinators_are_slow() {
 }
 
 #[test]
-fn a_partition_whose_state_was_not_written_is_left_out_and_tried_again_in_a_higher_epoch() {
+fn failed_initialization_is_retried_in_higher_epoch() {
     let mut shares = Shares::new(&[("jobs", 3)]);
     shares.send("a", 0, &["jobs"]);
     let first = shares.job().unwrap();
@@ -175,7 +175,7 @@ fn a_partition_whose_state_was_not_written_is_left_out_and_tried_again_in_a_high
 }
 
 #[test]
-fn the_next_coordinator_fences_a_job_that_was_under_way_and_never_repeats_one_that_was_done() {
+fn new_coordinator_fences_running_job_and_skips_finished_job() {
     let mut shares = Shares::new(&[("jobs", 1)]);
     shares.send("a", 0, &["jobs"]);
     let lost = shares.job().unwrap();
@@ -198,7 +198,7 @@ fn the_next_coordinator_fences_a_job_that_was_under_way_and_never_repeats_one_th
 }
 
 #[test]
-fn members_are_fenced_counted_and_given_up() {
+fn members_are_fenced_limited_and_expired() {
     let mut shares = Shares::new(&[("jobs", 1), ("mail", 1)]);
     let epoch = shares.beat("a", 0, &["jobs"]).member_epoch;
     assert_eq!(shares.beat("a", epoch, &[]).assignment, None);
@@ -235,7 +235,7 @@ fn a_member_that_joins_during_a_reset_waits_for_it_and_does_not_undo_it() {
 }
 
 #[test]
-fn a_group_goes_only_after_all_its_states_and_leaves_nothing_in_the_log() {
+fn group_is_deleted_after_its_share_state() {
     let mut shares = Shares::new(&[("jobs", 2), ("gone", 1)]);
     shares.beat("a", 0, &["jobs", "gone"]);
     shares.delete();
@@ -262,7 +262,7 @@ fn a_group_goes_only_after_all_its_states_and_leaves_nothing_in_the_log() {
 }
 
 #[test]
-fn a_request_does_not_wait_for_ever_for_its_job() {
+fn request_times_out_waiting_for_job() {
     let mut shares = Shares::new(&[("jobs", 1)]);
     shares.reset("jobs", 7);
     let job = shares.job().unwrap();
@@ -275,7 +275,7 @@ fn a_request_does_not_wait_for_ever_for_its_job() {
 }
 
 #[test]
-fn records_read_as_they_were_written_and_none_that_is_cut_short_is_taken() {
+fn records_round_trip_and_truncated_records_are_rejected() {
     let mut shares = Shares::new(&[("jobs", 2)]);
     shares.beat("a", 0, &["jobs"]);
     shares.beat("a", -1, &[]);

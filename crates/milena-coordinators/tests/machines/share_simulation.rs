@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_coordinators::{
-    share_partition::{AcknowledgeType, Acknowledgements, Limits, LogBatch, SharePartition, Wish},
+    share_partition::{AcknowledgeType, Acknowledgements, FetchLimits, Limits, LogBatch, SharePartition},
     share_state::{Request, State},
 };
 
 use crate::{
     share_partitions::{LIMITS, read},
-    share_state::{Hosted, key},
+    share_state::{TestCoordinator, key},
 };
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: u32) -> u32 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         u32::try_from(self.0 >> 33).unwrap() % bound
@@ -29,11 +29,11 @@ impl Dice {
 }
 
 struct World {
-    dice: Dice,
+    rng: Rng,
     limits: Limits,
     now_ms: i64,
     log: Vec<LogBatch>,
-    coordinator: Hosted,
+    coordinator: TestCoordinator,
     leader_epoch: i32,
     leader: SharePartition,
     /// The version that the coordinator has confirmed.
@@ -55,20 +55,20 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> World {
-        let mut dice = Dice(seed);
-        let (max_in_flight, max_deliveries) = (dice.one_of(&[8, 30, 200]), dice.one_of(&[2, 3, 5]));
+        let mut rng = Rng(seed);
+        let (max_in_flight, max_deliveries) = (rng.one_of(&[8, 30, 200]), rng.one_of(&[2, 3, 5]));
         let limits = Limits { max_in_flight, max_deliveries, has_dead_letters: true, ..LIMITS };
         let (mut log, mut end) = (Vec::new(), 0);
         while end < 150 {
-            let start = end + dice.one_of(&[0, 0, 0, 0, 0, 7]);
-            end = start + 1 + i64::from(dice.below(9));
-            log.push(LogBatch { offsets: start..end, is_aborted: dice.below(7) == 0 });
+            let start = end + rng.one_of(&[0, 0, 0, 0, 0, 7]);
+            end = start + 1 + i64::from(rng.below(9));
+            log.push(LogBatch { offsets: start..end, is_aborted: rng.below(7) == 0 });
         }
-        let mut coordinator = Hosted::new();
+        let mut coordinator = TestCoordinator::new();
         coordinator.ask(&key(0), &Request::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
         World {
             leader: SharePartition::new(&State::default(), 0, 0, &limits),
-            dice,
+            rng,
             limits,
             now_ms: 0,
             log,
@@ -91,23 +91,23 @@ impl World {
     }
 
     fn fetch(&mut self) {
-        let (member, max_records) = (self.dice.one_of(&MEMBERS), 1 + i64::from(self.dice.below(20)));
-        let wish = Wish {
+        let (member, max_records) = (self.rng.one_of(&MEMBERS), 1 + i64::from(self.rng.below(20)));
+        let fetch = FetchLimits {
             max_records,
-            batch_size: self.dice.one_of(&[0, 4, 50]),
-            is_strict: self.dice.below(2) == 0,
+            batch_size: self.rng.one_of(&[0, 4, 50]),
+            is_strict: self.rng.below(2) == 0,
         };
-        let Some(offsets) = self.leader.offsets_to_read(&wish, &self.limits) else { return };
+        let Some(offsets) = self.leader.offsets_to_read(&fetch, &self.limits) else { return };
         // Another consumer fetches between the read and the acquisition.
-        if self.dice.below(5) == 0 {
+        if self.rng.below(5) == 0 {
             self.fetch();
         }
         let batches = read(&self.log, &offsets);
-        let batches = &batches[..batches.len().min(self.dice.one_of(&[1, 2, 100]))];
+        let batches = &batches[..batches.len().min(self.rng.one_of(&[1, 2, 100]))];
         let acquired =
-            self.leader.acquire(&member.into(), &wish, (offsets.start, batches), self.now_ms, &self.limits);
+            self.leader.acquire(&member.into(), &fetch, (offsets.start, batches), self.now_ms, &self.limits);
         let count: i64 = acquired.iter().map(|one| one.offsets.end - one.offsets.start).sum();
-        assert!(!wish.is_strict || count <= max_records);
+        assert!(!fetch.is_strict || count <= max_records);
         assert!(acquired.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start));
         for one in acquired {
             assert!((1..=self.limits.max_deliveries).contains(&one.deliveries));
@@ -130,14 +130,14 @@ impl World {
 
     fn acknowledge(&mut self) {
         use AcknowledgeType::{Accept, Gap, Reject, Release, Renew};
-        let member = self.dice.one_of(&MEMBERS);
+        let member = self.rng.one_of(&MEMBERS);
         let held: Vec<i64> =
             self.locks.iter().filter(|(_, lock)| lock.0 == member).map(|(offset, _)| *offset).collect();
-        let (mut said, usual) = (Acknowledgements::default(), self.dice.one_of(&[Accept, Accept, Release]));
+        let (mut said, usual) = (Acknowledgements::default(), self.rng.one_of(&[Accept, Accept, Release]));
         for offset in held {
-            let kind = self.dice.one_of(&[usual, usual, usual, usual, Accept, Release, Reject, Renew]);
+            let kind = self.rng.one_of(&[usual, usual, usual, usual, Accept, Release, Reject, Renew]);
             let kind = if self.batch_of(offset).is_some() { kind } else { Gap };
-            if self.dice.below(8) > 0 {
+            if self.rng.below(8) > 0 {
                 said.push(offset, offset, &[kind as i8], true).unwrap();
             }
         }
@@ -211,7 +211,7 @@ impl World {
     }
 
     fn step(&mut self, has_faults: bool) {
-        match self.dice.below(if has_faults { 24 } else { 19 }) {
+        match self.rng.below(if has_faults { 24 } else { 19 }) {
             0..=4 => self.fetch(),
             5..=8 => self.acknowledge(),
             9..=12 => self.write(),
@@ -219,15 +219,15 @@ impl World {
             16..=17 => self.write_dead_letters(),
             18 => self.pass(30),
             19 => self.elect(),
-            20 => self.coordinator.move_away(self.dice.one_of(&[0, 1, 5])),
+            20 => self.coordinator.move_away(self.rng.one_of(&[0, 1, 5])),
             21 => {
-                let member = self.dice.one_of(&MEMBERS);
+                let member = self.rng.one_of(&MEMBERS);
                 self.locks.retain(|_, lock| lock.0 != member);
                 self.leader.release_member(member, &self.limits);
             }
             _ if self.sent.is_empty() => {}
             _ => {
-                let late = self.dice.one_of(&(0..self.sent.len()).collect::<Vec<_>>());
+                let late = self.rng.one_of(&(0..self.sent.len()).collect::<Vec<_>>());
                 self.coordinator.send(&key(0), &Request::Write(self.sent[late].clone()), 0);
             }
         }
@@ -254,7 +254,7 @@ fn simulate(seed: u64) {
 }
 
 #[test]
-fn each_record_is_accepted_or_a_dead_letter_and_none_that_is_confirmed_comes_again() {
+fn no_record_is_lost_or_redelivered_after_confirmation() {
     let seeds = std::env::var("MILENA_SIM_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         assert!(std::panic::catch_unwind(|| simulate(seed)).is_ok(), "seed {seed}");

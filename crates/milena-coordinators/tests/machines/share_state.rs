@@ -23,7 +23,7 @@ pub fn key(partition: i32) -> SharePartitionKey {
 }
 
 /// A coordinator whose writes are committed when the test says so.
-pub struct Hosted {
+pub struct TestCoordinator {
     coordinator: Coordinator<u64>,
     log: Vec<LogRecord>,
     pub log_start: usize,
@@ -32,11 +32,11 @@ pub struct Hosted {
     now_ms: i64,
 }
 
-impl Hosted {
-    pub fn new() -> Hosted {
+impl TestCoordinator {
+    pub fn new() -> TestCoordinator {
         let coordinator =
             Coordinator::start(Replay::default(), Arc::new(CONFIG), 0, 0, &mut Effects::default());
-        Hosted {
+        TestCoordinator {
             coordinator,
             log: Vec::new(),
             log_start: 0,
@@ -58,7 +58,7 @@ impl Hosted {
     }
 
     pub fn send(&mut self, key: &SharePartitionKey, request: &Request, token: u64) {
-        self.act(|coordinator, now_ms, effects| coordinator.ask(key, request, token, now_ms, effects));
+        self.act(|coordinator, now_ms, effects| coordinator.handle(key, request, token, now_ms, effects));
     }
 
     pub fn commit(&mut self) {
@@ -106,7 +106,7 @@ fn initialize(state_epoch: i32, start_offset: i64) -> Request {
 }
 
 #[test]
-fn of_batches_that_overlap_the_later_delivery_counts_then_the_later_state() {
+fn merge_prefers_higher_delivery_count_then_state() {
     let all = [
         batch(8, 20, 0, 2),
         batch(0, 9, 0, 1),
@@ -129,8 +129,8 @@ fn keys_are_written_as_kafka_writes_them() {
 }
 
 #[test]
-fn earlier_leaders_and_those_of_before_a_reset_are_fenced() {
-    let (mut hosted, key) = (Hosted::new(), key(0));
+fn stale_leader_and_state_epochs_are_fenced() {
+    let (mut hosted, key) = (TestCoordinator::new(), key(0));
     assert!(matches!(hosted.ask(&key, &Request::Read { leader_epoch: 1 }), Err(Error::Invalid(_))));
     hosted.ask(&key, &initialize(2, -1)).unwrap();
     hosted.ask(&key, &Request::Read { leader_epoch: 4 }).unwrap();
@@ -141,7 +141,8 @@ fn earlier_leaders_and_those_of_before_a_reset_are_fenced() {
     hosted.ask(&key, &write(2, 4, 5, &[])).unwrap();
     hosted.ask(&key, &initialize(2, -1)).unwrap();
     hosted.ask(&key, &initialize(2, 0)).unwrap();
-    let start = |hosted: &mut Hosted| hosted.ask(&key, &Request::Summarize).unwrap().summary.start_offset;
+    let start =
+        |hosted: &mut TestCoordinator| hosted.ask(&key, &Request::Summarize).unwrap().summary.start_offset;
     assert_eq!(start(&mut hosted), 9, "delayed and duplicate requests do not revert progress");
     hosted.ask(&key, &initialize(3, 1)).unwrap();
     assert_eq!(hosted.ask(&key, &write(2, 4, 12, &[])), Err(Error::FencedStateEpoch));
@@ -153,8 +154,8 @@ fn earlier_leaders_and_those_of_before_a_reset_are_fenced() {
 }
 
 #[test]
-fn nothing_is_told_before_it_is_committed() {
-    let (mut hosted, key) = (Hosted::new(), key(0));
+fn responses_wait_for_commit() {
+    let (mut hosted, key) = (TestCoordinator::new(), key(0));
     hosted.send(&key, &initialize(1, 5), 1);
     hosted.send(&key, &Request::Summarize, 2);
     assert_eq!(hosted.replies, []);
@@ -164,7 +165,7 @@ fn nothing_is_told_before_it_is_committed() {
 
 #[test]
 fn an_idle_partition_does_not_keep_the_log_from_being_pruned() {
-    let mut hosted = Hosted::new();
+    let mut hosted = TestCoordinator::new();
     for partition in [0, 1] {
         hosted.ask(&key(partition), &initialize(1, 0)).unwrap();
     }
@@ -191,8 +192,8 @@ fn an_idle_partition_does_not_keep_the_log_from_being_pruned() {
 }
 
 #[test]
-fn a_record_that_is_cut_short_is_refused() {
-    let mut hosted = Hosted::new();
+fn truncated_record_is_rejected() {
+    let mut hosted = TestCoordinator::new();
     hosted.ask(&key(0), &initialize(1, 0)).unwrap();
     hosted.ask(&key(0), &write(1, 0, 2, &[batch(4, 6, 2, 1)])).unwrap();
     for LogRecord { key, value } in &hosted.log {

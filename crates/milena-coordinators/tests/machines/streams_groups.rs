@@ -50,7 +50,7 @@ struct App {
     world: World<()>,
     topology: Arc<Topology>,
     topics: TopicList,
-    picture: usize,
+    image_id: usize,
     threads: BTreeMap<String, Thread>,
 }
 
@@ -64,7 +64,7 @@ impl App {
             world: World::new(config),
             topology: Arc::new(counting()),
             topics,
-            picture: 0,
+            image_id: 0,
             threads: BTreeMap::new(),
         }
     }
@@ -92,9 +92,9 @@ impl App {
     }
 
     fn send(&mut self, request: HeartbeatRequest) {
-        self.picture += 1;
+        self.image_id += 1;
         self.world.act(|coordinator, now_ms, effects| {
-            coordinator.see_topics(self.picture, || Arc::new(self.topics.clone()));
+            coordinator.update_topics(self.image_id, || Arc::new(self.topics.clone()));
             coordinator.streams_heartbeat(request, (), now_ms, effects);
         });
     }
@@ -239,7 +239,7 @@ fn tasks_with_much_state_are_warmed_up_two_at_a_time() {
 }
 
 #[test]
-fn a_warm_up_whose_end_stays_unknown_ends_and_one_that_lags_does_not() {
+fn warm_up_with_unknown_lag_times_out_but_lagging_one_continues() {
     let mut app = App::after_reading(4, 1_000_000, |_| {});
     app.join("b-1");
     app.report("b-1", 2, 70, i64::MAX);
@@ -251,7 +251,7 @@ fn a_warm_up_whose_end_stays_unknown_ends_and_one_that_lags_does_not() {
 }
 
 #[test]
-fn nothing_is_warmed_up_in_one_process_or_where_that_is_switched_off() {
+fn no_warm_up_within_a_process_or_when_disabled() {
     for (id, warmup_replicas) in [("a-2", 2), ("b-1", 0)] {
         let mut app = App::after_reading(4, 1_000_000, |config| config.warmup_replicas = warmup_replicas);
         app.join(id);
@@ -275,7 +275,7 @@ fn a_standby_stays_open_until_its_task_runs_there() {
 }
 
 #[test]
-fn a_member_that_gives_up_nothing_is_removed_and_cannot_commit() {
+fn member_that_does_not_revoke_is_removed_and_cannot_commit() {
     let mut app = App::new(2, |_| {});
     app.join("a-1");
     let first = app.threads["a-1"].epoch;
@@ -291,7 +291,7 @@ fn a_member_that_gives_up_nothing_is_removed_and_cannot_commit() {
 }
 
 #[test]
-fn the_first_members_wait_for_each_other_and_later_ones_for_the_interval() {
+fn assignment_waits_for_initial_delay_and_interval() {
     let mut app =
         App::new(2, |config| (config.initial_delay_ms, config.assignment_interval_ms) = (3_000, 1_000));
     let mut at = |now_ms, id| {
@@ -308,7 +308,7 @@ fn the_first_members_wait_for_each_other_and_later_ones_for_the_interval() {
 }
 
 #[test]
-fn repartition_topics_follow_what_feeds_them_and_what_they_are_joined_with() {
+fn repartition_counts_follow_upstream_and_copartitioned_topics() {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
     let parts = vec![
         Subtopology {
@@ -350,7 +350,7 @@ fn repartition_topics_follow_what_feeds_them_and_what_they_are_joined_with() {
 }
 
 #[test]
-fn a_topic_that_is_being_made_has_a_while_to_get_all_its_partitions() {
+fn partly_created_topic_gets_time_for_remaining_partitions() {
     let mut app = App::new(4, |_| {});
     app.topics.0.remove("counts");
     assert!(app.hear("a-1").unwrap().creates_topics);
@@ -448,7 +448,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
 }
 
 #[test]
-fn records_that_are_nearly_right_are_read_or_refused() {
+fn mutated_records_round_trip_or_fail() {
     let mut app = App::after_reading(4, 1_000_000, |config| config.standby_replicas = 1);
     app.join("b-1");
     let samples: Vec<_> = app.world.log.iter().filter(|(record, _)| record.key[1] >= 17).collect();

@@ -26,7 +26,7 @@ enum Op {
     /// A producer restarts.
     Restart(usize),
     /// A producer recovers from an error by bumping its epoch.
-    GoOn(usize),
+    Recover(usize),
     /// A producer's last EndTxn arrives again from an abandoned connection.
     RepeatEnd(usize),
     /// A producer's last InitProducerId arrives again.
@@ -49,7 +49,7 @@ fn op() -> impl Strategy<Value = Op> {
         30 => any::<u8>().prop_map(|choice| Op::Act(0, choice)),
         1 => any::<u8>().prop_map(|choice| Op::Act(1, choice)),
         1 => (0..PRODUCERS).prop_map(Op::Restart),
-        1 => (0..PRODUCERS).prop_map(Op::GoOn),
+        1 => (0..PRODUCERS).prop_map(Op::Recover),
         2 => (0..PRODUCERS).prop_map(Op::RepeatEnd),
         1 => (0..PRODUCERS).prop_map(Op::RepeatInit),
         14 => Just(Op::Written),
@@ -82,13 +82,13 @@ struct Client {
     /// The id of its current transaction.
     transaction: u64,
     added: BTreeSet<usize>,
-    asked: Option<(u64, Asked)>,
+    asked: Option<(u64, RequestKind)>,
     last_init: Option<Init>,
     last_end: Option<End>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum RequestKind {
     Init,
     Add(usize),
     End,
@@ -137,7 +137,7 @@ struct Sent {
     partition: usize,
     /// The incarnation of the coordinator that sent it, or `None` after a timeout, when the response is
     /// ignored.
-    life: Option<usize>,
+    incarnation: Option<usize>,
 }
 
 struct Sim {
@@ -146,7 +146,7 @@ struct Sim {
     log: Vec<LogRecord>,
     writes: VecDeque<Write>,
     now_ms: i64,
-    life: usize,
+    incarnation: usize,
     leader_epoch: i32,
     clients: Vec<Client>,
     partitions: Vec<Log>,
@@ -179,7 +179,7 @@ impl Sim {
             log: Vec::new(),
             writes: VecDeque::new(),
             now_ms: 0,
-            life: 0,
+            incarnation: 0,
             leader_epoch: 0,
             clients: (0..PRODUCERS).map(|_| client()).collect(),
             partitions: (0..PARTITIONS).map(|_| Log::default()).collect(),
@@ -202,7 +202,7 @@ impl Sim {
                 let client = &mut self.clients[index];
                 (client.step, client.producer, client.asked) = (Step::Init, None, None);
             }
-            Op::GoOn(index) => {
+            Op::Recover(index) => {
                 let client = &mut self.clients[index];
                 (client.step, client.asked) = (Step::Init, None);
             }
@@ -223,10 +223,10 @@ impl Sim {
             }
             Op::RepeatEnd(_) => {}
             Op::Written => self.written(),
-            Op::Refused => self.load_anew(0, Unavailable::NotAvailable),
+            Op::Refused => self.reload(0, Unavailable::NotAvailable),
             Op::Move(kept) => {
                 self.leader_epoch += i32::try_from(kept).unwrap();
-                self.load_anew(kept, Unavailable::Elsewhere);
+                self.reload(kept, Unavailable::Elsewhere);
             }
             Op::Send(choice) => self.send(choice),
             Op::Arrive(choice) => self.arrive(choice, false),
@@ -256,7 +256,7 @@ impl Sim {
         self.call(|coordinator, now, effects| coordinator.written(write.id, 0, now, effects));
     }
 
-    fn load_anew(&mut self, kept: usize, why: Unavailable) {
+    fn reload(&mut self, kept: usize, why: Unavailable) {
         for write in self.writes.drain(..).take(kept) {
             self.log.extend(write.records);
         }
@@ -267,7 +267,7 @@ impl Sim {
         let config = Arc::new(Config::default());
         let mut effects = Effects::default();
         let next = Coordinator::start(replay, config, self.leader_epoch, self.now_ms, &mut effects);
-        self.life += 1;
+        self.incarnation += 1;
         let last = std::mem::replace(&mut self.coordinator, next);
         for (token, response) in last.unload(why) {
             self.answered(token, response);
@@ -300,7 +300,7 @@ impl Sim {
                 }
             }
             (Step::Open, Some(producer)) => {
-                let token = self.ask(index, Asked::Add(partition));
+                let token = self.ask(index, RequestKind::Add(partition));
                 let request = Add {
                     id: "id".to_owned(),
                     producer,
@@ -315,7 +315,7 @@ impl Sim {
         }
     }
 
-    fn ask(&mut self, index: usize, asked: Asked) -> u64 {
+    fn ask(&mut self, index: usize, asked: RequestKind) -> u64 {
         let token = self.fresh();
         self.tokens.insert(token);
         self.clients[index].asked = Some((token, asked));
@@ -323,7 +323,7 @@ impl Sim {
     }
 
     fn init(&mut self, index: usize) {
-        let token = self.ask(index, Asked::Init);
+        let token = self.ask(index, RequestKind::Init);
         let new_id = i64::try_from(1_000 + token).unwrap();
         let producer = self.clients[index].producer;
         let request = Init { id: "id".to_owned(), timeout_ms: Some(TIMEOUT_MS), producer, new_id };
@@ -333,7 +333,7 @@ impl Sim {
 
     fn end(&mut self, index: usize) {
         let Step::Ending { is_commit } = self.clients[index].step else { return };
-        let token = self.ask(index, Asked::End);
+        let token = self.ask(index, RequestKind::End);
         let request = End {
             id: "id".to_owned(),
             producer: self.clients[index].producer.unwrap(),
@@ -351,11 +351,11 @@ impl Sim {
         let Some(client) = self.clients.iter_mut().find(|client| is_asked(client)) else { return };
         let (_, asked) = client.asked.take().unwrap();
         match (response, asked) {
-            (Ok(producer), Asked::Init) => {
+            (Ok(producer), RequestKind::Init) => {
                 (client.producer, client.step) = (Some(producer), Step::Idle);
             }
-            (Ok(_), Asked::Add(partition)) => drop(client.added.insert(partition)),
-            (Ok(producer), Asked::End) => {
+            (Ok(_), RequestKind::Add(partition)) => drop(client.added.insert(partition)),
+            (Ok(producer), RequestKind::End) => {
                 let Step::Ending { is_commit } = client.step else { panic!("{client:?}") };
                 self.promised.insert(client.transaction, is_commit);
                 (client.producer, client.step) = (Some(producer), Step::Idle);
@@ -382,9 +382,10 @@ impl Sim {
         let mut due = Vec::new();
         for untold in self.coordinator.markers() {
             for partition in (0..PARTITIONS).filter(|one| untold.partitions.contains_key(&name(*one))) {
-                let waits = |sent: &Sent| sent.life == Some(self.life) && sent.partition == partition;
+                let waits =
+                    |sent: &Sent| sent.incarnation == Some(self.incarnation) && sent.partition == partition;
                 if !self.network.iter().any(waits) {
-                    due.push(Sent { marker: untold.marker, partition, life: Some(self.life) });
+                    due.push(Sent { marker: untold.marker, partition, incarnation: Some(self.incarnation) });
                 }
             }
         }
@@ -394,31 +395,32 @@ impl Sim {
     }
 
     fn arrive(&mut self, choice: usize, is_late: bool) {
-        let on_its_way = |at: &usize| (self.network[*at].life != Some(self.life)) == is_late;
+        let on_its_way = |at: &usize| (self.network[*at].incarnation != Some(self.incarnation)) == is_late;
         let which: Vec<usize> = (0..self.network.len()).filter(on_its_way).collect();
         if which.is_empty() {
             return;
         }
-        let Sent { marker, partition, life } = self.network.swap_remove(which[choice % which.len()]);
+        let Sent { marker, partition, incarnation } = self.network.swap_remove(which[choice % which.len()]);
         let is_marked = self.partitions[partition].mark(marker);
-        if is_marked && life == Some(self.life) {
+        if is_marked && incarnation == Some(self.incarnation) {
             let there = BTreeSet::from([0]);
             self.call(|coordinator, now, effects| {
-                coordinator.told(&"id".into(), marker, &name(partition), &there, now, effects);
+                coordinator.marker_written(&"id".into(), marker, &name(partition), &there, now, effects);
             });
         }
     }
 
     fn give_up(&mut self, choice: usize) {
-        let mine: Vec<usize> =
-            (0..self.network.len()).filter(|at| self.network[*at].life == Some(self.life)).collect();
+        let mine: Vec<usize> = (0..self.network.len())
+            .filter(|at| self.network[*at].incarnation == Some(self.incarnation))
+            .collect();
         if mine.is_empty() {
             return;
         }
         let sent = &mut self.network[mine[choice % mine.len()]];
-        sent.life = None;
+        sent.incarnation = None;
         let marker = sent.marker;
-        self.call(|coordinator, now, effects| coordinator.lost(&"id".into(), marker, now, effects));
+        self.call(|coordinator, now, effects| coordinator.retry_marker(&"id".into(), marker, now, effects));
     }
 
     fn advance(&mut self, by_ms: i64) {
@@ -431,7 +433,7 @@ impl Sim {
     }
 
     /// Runs without faults until every transaction has ended or timed out.
-    fn calm_down(&mut self) {
+    fn run_until_stable(&mut self) {
         for client in &mut self.clients {
             client.asked = None;
         }
@@ -473,7 +475,7 @@ fn run(generation: Generation, ops: Vec<Op>) {
     for op in ops {
         sim.apply(op);
     }
-    sim.calm_down();
+    sim.run_until_stable();
     sim.check();
 }
 
@@ -486,7 +488,7 @@ proptest! {
     }
 
     #[test]
-    fn so_it_is_with_an_epoch_for_each(ops in proptest::collection::vec(op(), 1..400)) {
+    fn transaction_is_atomic_with_epoch_per_transaction(ops in proptest::collection::vec(op(), 1..400)) {
         run(Generation::EpochPerTransaction, ops);
     }
 }

@@ -14,7 +14,7 @@ const COPIED: i64 = -2;
 #[derive(Debug)]
 pub(crate) struct CopiedGeneration(GroupValue);
 
-fn is_here(member: &MemberValue) -> bool {
+fn is_local(member: &MemberValue) -> bool {
     member.session_timeout_ms > 0
 }
 
@@ -39,7 +39,7 @@ impl CopiedGeneration {
 
     /// Returns the locally connected members.
     pub(crate) fn members(&self) -> impl Iterator<Item = &MemberValue> {
-        self.0.members.iter().filter(|member| is_here(member))
+        self.0.members.iter().filter(|member| is_local(member))
     }
 
     /// Records that a member joined a generation.
@@ -48,7 +48,7 @@ impl CopiedGeneration {
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
             // Keep the other local members, because their JoinGroup responses are about to arrive.
-            group.members.retain(is_here);
+            group.members.retain(is_local);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
         if !response.members.is_empty() {
@@ -91,7 +91,7 @@ impl CopiedGeneration {
     /// Records a member's assignment.
     pub(crate) fn assigned(&mut self, member_id: &str, generation_id: i32, assignment: &[u8]) {
         let member = self.0.members.iter_mut().find(|member| member.member_id == member_id);
-        if let Some(member) = member.filter(|member| is_here(member) && self.0.generation == generation_id) {
+        if let Some(member) = member.filter(|member| is_local(member) && self.0.generation == generation_id) {
             member.assignment = Bytes::copy_from_slice(assignment);
         }
     }
@@ -108,34 +108,34 @@ impl CopiedGeneration {
 
     /// Returns whether every member of the generation is local and has an assignment. The leader must be
     /// local, because only its response lists all members.
-    fn is_whole(&self) -> bool {
+    fn is_fully_local(&self) -> bool {
         self.members().any(|member| self.0.leader.as_ref() == Some(&member.member_id))
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
     /// Returns the record to persist. Without local members it is an ordinary empty group.
-    pub(crate) fn record(&self, time_of_day_ms: i64) -> GroupValue {
+    pub(crate) fn record(&self, wall_clock_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {
             return group;
         }
         let (protocol, leader, members) = (None, None, Vec::new());
-        GroupValue { protocol, leader, members, current_state_timestamp_ms: time_of_day_ms, ..group }
+        GroupValue { protocol, leader, members, current_state_timestamp_ms: wall_clock_ms, ..group }
     }
 
     /// Builds a group from the local members.
-    pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, time_of_day_ms: i64) -> Group<R> {
-        let mut value = self.record(time_of_day_ms);
-        value.members.retain(is_here);
+    pub(crate) fn group<R>(&self, group_id: std::sync::Arc<str>, wall_clock_ms: i64) -> Group<R> {
+        let mut value = self.record(wall_clock_ms);
+        value.members.retain(is_local);
         Group::load(group_id, value)
     }
 
     /// Builds the group that this coordinator serves from now on. It rebalances unless the local members hold
     /// all assignments.
     pub(crate) fn resume<R>(&self, group_id: std::sync::Arc<str>, cx: &mut Context<'_, R>) -> Group<R> {
-        let mut group = self.group(group_id, cx.time_of_day_ms());
-        group.touch_all(cx.now_ms);
-        if !group.is_empty() && !self.is_whole() {
+        let mut group = self.group(group_id, cx.wall_clock_ms());
+        group.renew_all_sessions(cx.now_ms);
+        if !group.is_empty() && !self.is_fully_local() {
             group.prepare_rebalance("group taken over from a mirror's source", "", cx);
         }
         group

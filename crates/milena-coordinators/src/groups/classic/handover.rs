@@ -15,14 +15,14 @@ pub(crate) struct Handover {
     pub(crate) generation_id: i32,
     /// The client-side assignor, if a leader computed the assignments.
     pub(crate) protocol_name: Option<String>,
-    pub(crate) members: Vec<HandedOver>,
+    pub(crate) members: Vec<MigratingMember>,
     /// Whether the group has vacancies or spares. They are not migrated.
-    pub(crate) has_seats: bool,
+    pub(crate) has_reservations: bool,
 }
 
 /// A migrating member that uses the classic protocol.
 #[derive(Debug)]
-pub(crate) struct HandedOver {
+pub(crate) struct MigratingMember {
     /// The member's metadata and assignment.
     pub(crate) value: MemberValue,
     /// All protocols that the member supports.
@@ -42,13 +42,13 @@ impl<R> Group<R> {
             let first = member.protocols.first().map(|protocol| protocol.name.as_str());
             let protocol = self.protocol_name.as_deref().or(first);
             let value = member.record(protocol, member.assignment.clone());
-            HandedOver { value, protocols: member.protocols.clone() }
+            MigratingMember { value, protocols: member.protocols.clone() }
         });
         Some(Handover {
             generation_id: self.generation_id,
             protocol_name: self.protocol_name.clone(),
             members: members.collect(),
-            has_seats: self.seats.waiting_until_ms() != NEVER,
+            has_reservations: self.reservations.waiting_until_ms() != NEVER,
         })
     }
 
@@ -58,8 +58,8 @@ impl<R> Group<R> {
         handover: Handover,
         cx: &mut Context<'_, R>,
     ) -> (Self, Record) {
-        let mut group = Self::new(group_id, cx.time_of_day_ms());
-        for HandedOver { value, protocols } in handover.members {
+        let mut group = Self::new(group_id, cx.wall_clock_ms());
+        for MigratingMember { value, protocols } in handover.members {
             let mut member = Member::load(value, None);
             member.protocols = protocols;
             group.add(member, CONSUMER.to_owned());
@@ -69,7 +69,7 @@ impl<R> Group<R> {
         group.protocol_name = group.select_protocol();
         group.subscribed_topics = group.find_subscribed_topics();
         let record = group.record(|member: &Member<R>| -> Bytes { member.assignment.clone() });
-        group.touch_all(cx.now_ms);
+        group.renew_all_sessions(cx.now_ms);
         group.prepare_rebalance("last consumer-protocol member left", "", cx);
         (group, record)
     }

@@ -17,7 +17,7 @@ impl<R> Group<R> {
         request.protocols.retain(|protocol| seen.insert(protocol.name.clone()));
 
         let member_id = request.member_id.clone();
-        if !self.has_room_for(&member_id, cx.config) {
+        if !self.has_capacity_for(&member_id, cx.config) {
             self.remove(&member_id, Error::GroupMaxSizeReached, cx);
             refuse(Error::GroupMaxSizeReached, String::new(), token, cx);
             self.maybe_complete_join(cx);
@@ -72,7 +72,7 @@ impl<R> Group<R> {
         if let Err(error) = self.validate_member(&member_id, request.group_instance_id.as_deref()) {
             return refuse(error, member_id, token, cx);
         }
-        if self.is_spare_again(&request) {
+        if self.is_rejoining_spare(&request) {
             self.set_protocols(&member_id, request.protocols);
             return self.offer_vacancy(&member_id, token, cx);
         }
@@ -87,7 +87,7 @@ impl<R> Group<R> {
             State::Stable if self.is_leader(&member_id) => "leader rejoined",
             // The member's last JoinGroup may have taken a vacancy that is not committed yet.
             State::Stable if unchanged && cx.config.restart_grace_ms(&self.group_id) > 0 => {
-                return self.answer_as_follower(&member_id, token, cx);
+                return self.respond_as_follower(&member_id, token, cx);
             }
             State::Stable if unchanged => return self.repeat_join(&member_id, token, cx),
             State::CompletingRebalance | State::Stable => "member metadata changed",
@@ -118,8 +118,8 @@ impl<R> Group<R> {
     }
 
     fn add_new(&mut self, member_id: String, mut request: JoinRequest, token: R, cx: &mut Context<'_, R>) {
-        if self.has_seat_for(&request, cx) {
-            return self.seat(&member_id, request, token, cx);
+        if self.can_join_as_spare(&request, cx) {
+            return self.add_spare(&member_id, request, token, cx);
         }
         let protocol_type = std::mem::take(&mut request.protocol_type);
         let mut member = Member::new(member_id.clone(), request);

@@ -12,7 +12,7 @@ enum Timer {
     Session(String),
     Join,
     Sync,
-    Seats,
+    Reservations,
 }
 
 impl<R> Group<R> {
@@ -31,18 +31,22 @@ impl<R> Group<R> {
         match self.state {
             State::Empty | State::Dead => Err(Error::UnknownMemberId),
             State::PreparingRebalance => {
-                self.touch(&request.member_id, now_ms);
+                self.renew_session(&request.member_id, now_ms);
                 Err(Error::RebalanceInProgress)
             }
             State::CompletingRebalance | State::Stable => {
-                self.touch(&request.member_id, now_ms);
-                if self.is_called(&request.member_id) { Err(Error::RebalanceInProgress) } else { Ok(()) }
+                self.renew_session(&request.member_id, now_ms);
+                if self.has_vacancy_for(&request.member_id) {
+                    Err(Error::RebalanceInProgress)
+                } else {
+                    Ok(())
+                }
             }
         }
     }
 
     /// Renews a member's session.
-    pub(super) fn touch(&mut self, member_id: &str, now_ms: i64) {
+    pub(super) fn renew_session(&mut self, member_id: &str, now_ms: i64) {
         if let Some(member) = self.members.get_mut(member_id) {
             let deadline_ms = now_ms.saturating_add(i64::from(member.session_timeout_ms));
             member.session_deadline_ms = deadline_ms;
@@ -51,7 +55,7 @@ impl<R> Group<R> {
     }
 
     /// Renews every session, because the group has a new coordinator.
-    pub(super) fn touch_all(&mut self, now_ms: i64) {
+    pub(super) fn renew_all_sessions(&mut self, now_ms: i64) {
         for member in self.members.values_mut() {
             let deadline_ms = now_ms.saturating_add(i64::from(member.session_timeout_ms));
             member.session_deadline_ms = deadline_ms;
@@ -77,7 +81,11 @@ impl<R> Group<R> {
             self.members.values().map(|m| (m.session_deadline_ms, TimerRef::Session(&m.member_id)));
         let join = self.join_timer.iter().map(|timer| (timer.deadline_ms, TimerRef::Join));
         let sync = self.sync_deadline_ms.iter().map(|at| (*at, TimerRef::Sync));
-        pending.chain(sessions).chain(join).chain(sync).chain([(self.seats.deadline_ms(), TimerRef::Seats)])
+        pending
+            .chain(sessions)
+            .chain(join)
+            .chain(sync)
+            .chain([(self.reservations.deadline_ms(), TimerRef::Reservations)])
     }
 
     /// Handles an expired timer. Rechecks the deadline, because an earlier expiry in the same tick may have
@@ -101,7 +109,7 @@ impl<R> Group<R> {
                     self.expire_pending_sync(cx);
                 }
             }
-            Timer::Seats => self.look_after_seats(cx),
+            Timer::Reservations => self.tick_reservations(cx),
         }
     }
 
@@ -110,7 +118,7 @@ impl<R> Group<R> {
         if member.session_deadline_ms > cx.now_ms {
             return;
         }
-        if member.is_excused() {
+        if member.is_awaiting_response() {
             // The session restarts when the pending request gets its response.
             member.session_deadline_ms = NEVER;
             return;
@@ -158,7 +166,7 @@ enum TimerRef<'a> {
     Session(&'a str),
     Join,
     Sync,
-    Seats,
+    Reservations,
 }
 
 fn owned((deadline_ms, timer): (i64, TimerRef<'_>)) -> (i64, Timer) {
@@ -167,7 +175,7 @@ fn owned((deadline_ms, timer): (i64, TimerRef<'_>)) -> (i64, Timer) {
         TimerRef::Session(member_id) => Timer::Session(member_id.to_owned()),
         TimerRef::Join => Timer::Join,
         TimerRef::Sync => Timer::Sync,
-        TimerRef::Seats => Timer::Seats,
+        TimerRef::Reservations => Timer::Reservations,
     };
     (deadline_ms, timer)
 }

@@ -86,7 +86,7 @@ impl<R> Member<R> {
 
     /// Returns whether the session must not expire, because the member is waiting for a response from this
     /// coordinator.
-    pub(super) fn is_excused(&self) -> bool {
+    pub(super) fn is_awaiting_response(&self) -> bool {
         !self.is_new && (self.join.is_some() || self.sync.is_some())
     }
 

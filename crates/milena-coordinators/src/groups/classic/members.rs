@@ -27,7 +27,7 @@ impl<R> Group<R> {
 
     /// Returns whether `group.max.size` admits the member. During a rebalance only members that have rejoined
     /// count, so an oversized group rejects the last members to rejoin.
-    pub(super) fn has_room_for(&self, member_id: &str, config: &Config) -> bool {
+    pub(super) fn has_capacity_for(&self, member_id: &str, config: &Config) -> bool {
         let member = self.members.get(member_id);
         match self.state {
             State::Empty | State::Dead => true,
@@ -113,7 +113,7 @@ impl<R> Group<R> {
     }
 
     /// Frees the capacity that the collections retain after the last member has left.
-    pub(super) fn forget_past_members(&mut self) {
+    pub(super) fn release_capacity(&mut self) {
         (self.members, self.static_members, self.offers) = (BTreeMap::new(), HashMap::new(), HashMap::new());
         self.pending_sync = BTreeSet::new();
         if self.pending_members.is_empty() {
@@ -125,8 +125,8 @@ impl<R> Group<R> {
     pub(super) fn remove(&mut self, member_id: &str, error: Error, cx: &mut Context<'_, R>) {
         self.pending_members.remove(member_id);
         self.pending_sync.remove(member_id);
-        self.answer_join(member_id, JoinResponse::failed(error, String::new()), cx);
-        self.answer_sync(member_id, SyncResponse::failed(error), cx);
+        self.respond_to_join(member_id, JoinResponse::failed(error, String::new()), cx);
+        self.respond_to_sync(member_id, SyncResponse::failed(error), cx);
         let Some(member) = self.members.remove(member_id) else { return };
         discount_offers(&mut self.offers, &member.protocols);
         if let Some(instance_id) = &member.group_instance_id {
@@ -161,7 +161,12 @@ impl<R> Group<R> {
     }
 
     /// Completes a member's pending JoinGroup, if any.
-    pub(super) fn answer_join(&mut self, member_id: &str, response: JoinResponse, cx: &mut Context<'_, R>) {
+    pub(super) fn respond_to_join(
+        &mut self,
+        member_id: &str,
+        response: JoinResponse,
+        cx: &mut Context<'_, R>,
+    ) {
         let waiting = self.members.get_mut(member_id).and_then(|member| member.join.take());
         if let Some(token) = waiting {
             self.awaiting_join = self.awaiting_join.saturating_sub(1);
@@ -170,7 +175,7 @@ impl<R> Group<R> {
     }
 
     /// Completes a member's pending SyncGroup. Returns whether there was one.
-    pub(super) fn answer_sync(
+    pub(super) fn respond_to_sync(
         &mut self,
         member_id: &str,
         response: SyncResponse,

@@ -39,7 +39,7 @@ impl<R> Group<R> {
     /// Treats a commit as a heartbeat, except while the group waits for the leader's assignment.
     pub(crate) fn committed(&mut self, member_id: &str, now_ms: i64) {
         if matches!(self.state, State::Stable | State::PreparingRebalance) {
-            self.touch(member_id, now_ms);
+            self.renew_session(member_id, now_ms);
         }
     }
 

@@ -55,7 +55,7 @@ impl<R> Group<R> {
         }
         self.pending_sync.clear();
         self.sync_deadline_ms = None;
-        self.forget_seats();
+        self.clear_reservations();
         cx.out.events.push(Event::Rebalancing {
             group_id: self.group_id.to_string(),
             generation_id: self.generation_id,
@@ -63,7 +63,7 @@ impl<R> Group<R> {
             member_id: member_id.to_owned(),
         });
         let initial = self.is_empty();
-        self.transition_to(State::PreparingRebalance, cx.time_of_day_ms());
+        self.transition_to(State::PreparingRebalance, cx.wall_clock_ms());
         if initial {
             self.new_member_added = false;
             let delay_ms = i64::from(cx.config.initial_rebalance_delay_ms.max(0));
@@ -83,8 +83,8 @@ impl<R> Group<R> {
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.assignment.clear();
             }
-            if self.answer_sync(&member_id, SyncResponse::failed(error), cx) {
-                self.touch(&member_id, cx.now_ms);
+            if self.respond_to_sync(&member_id, SyncResponse::failed(error), cx) {
+                self.renew_session(&member_id, cx.now_ms);
             }
         }
     }
@@ -166,18 +166,18 @@ impl<R> Group<R> {
             members: self.members.len(),
         });
         if self.members.is_empty() {
-            self.transition_to(State::Empty, cx.time_of_day_ms());
+            self.transition_to(State::Empty, cx.wall_clock_ms());
             self.leader = None;
-            self.forget_past_members();
+            self.release_capacity();
             let record = self.record(|_| bytes::Bytes::new());
             return cx.out.write(self.group_id.clone(), vec![record], Completion::None);
         }
-        self.transition_to(State::CompletingRebalance, cx.time_of_day_ms());
+        self.transition_to(State::CompletingRebalance, cx.wall_clock_ms());
         let member_ids: Vec<String> = self.members.keys().cloned().collect();
         for member_id in member_ids {
             let response: JoinResponse = self.joined_response(&member_id, false);
-            self.answer_join(&member_id, response, cx);
-            self.touch(&member_id, cx.now_ms);
+            self.respond_to_join(&member_id, response, cx);
+            self.renew_session(&member_id, cx.now_ms);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
             }

@@ -18,9 +18,9 @@ impl<R> Group<R> {
             protocol_type: self.protocol_type().to_owned(),
             generation: self.generation_id,
             protocol: self.protocol_name.clone(),
-            leader: self.leader.clone().filter(|_| !self.seats.has_assignor_left),
+            leader: self.leader.clone().filter(|_| !self.reservations.has_assignor_left),
             current_state_timestamp_ms: self.state_timestamp_ms.unwrap_or(-1),
-            members: members.chain(self.seats.records()).collect(),
+            members: members.chain(self.reservations.records()).collect(),
         };
         Record::Group { group_id: self.group_id.clone(), value: Some(value) }
     }
@@ -34,14 +34,14 @@ impl<R> Group<R> {
             if group.members.contains_key(&member.member_id) {
                 continue;
             }
-            let Some(member) = group.seats.load(member) else { continue };
+            let Some(member) = group.reservations.load(member) else { continue };
             let member = Member::load(member, value.protocol.as_deref());
             group.add(member, value.protocol_type.clone());
         }
         group.state = if group.members.is_empty() { State::Empty } else { State::Stable };
         group.protocol_type = Some(value.protocol_type).filter(|protocol_type| !protocol_type.is_empty());
         group.protocol_name = value.protocol;
-        group.seats.has_assignor_left = value.leader.is_none() && group.state == State::Stable;
+        group.reservations.has_assignor_left = value.leader.is_none() && group.state == State::Stable;
         let leader = value.leader.filter(|leader| group.members.contains_key(leader));
         group.leader = leader.or_else(|| group.members.keys().next().cloned());
         group.subscribed_topics = group.find_subscribed_topics();
@@ -51,8 +51,8 @@ impl<R> Group<R> {
 
     /// Finishes loading, and gives every member a full session timeout to find this coordinator.
     pub(crate) fn loaded(&mut self, cx: &mut Context<'_, R>) {
-        self.touch_all(cx.now_ms);
-        self.seats_loaded(cx);
+        self.renew_all_sessions(cx.now_ms);
+        self.restart_grace_periods(cx);
         if self.members.len() > cx.config.max_size {
             self.prepare_rebalance("group is larger than group.max.size", "", cx);
         }

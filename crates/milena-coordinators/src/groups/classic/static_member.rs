@@ -36,7 +36,7 @@ impl<R> Group<R> {
             old_leader,
         };
         self.update_member(&new_member_id, request, token, cx);
-        self.touch(&new_member_id, cx.now_ms);
+        self.renew_session(&new_member_id, cx.now_ms);
         match self.state {
             State::Stable if wants_other_topics => {
                 self.prepare_rebalance("static member changed its subscription", &new_member_id, cx);
@@ -60,8 +60,8 @@ impl<R> Group<R> {
     /// Moves a static member to a new id and fences pending requests of the old id.
     fn rename_static_member(&mut self, old_member_id: &str, new_member_id: &str, cx: &mut Context<'_, R>) {
         let fenced = JoinResponse::failed(Error::FencedInstanceId, old_member_id.to_owned());
-        self.answer_join(old_member_id, fenced, cx);
-        self.answer_sync(old_member_id, SyncResponse::failed(Error::FencedInstanceId), cx);
+        self.respond_to_join(old_member_id, fenced, cx);
+        self.respond_to_sync(old_member_id, SyncResponse::failed(Error::FencedInstanceId), cx);
         let Some(mut member) = self.members.remove(old_member_id) else { return };
         self.pending_sync.remove(old_member_id);
         new_member_id.clone_into(&mut member.member_id);
@@ -91,7 +91,7 @@ impl<R> Group<R> {
             let joined = self.joined_response(&write.new_member_id, false);
             JoinResponse { leader, members: Vec::new(), ..joined }
         };
-        self.answer_join(&write.new_member_id, response, cx);
-        self.touch(&write.new_member_id, cx.now_ms);
+        self.respond_to_join(&write.new_member_id, response, cx);
+        self.renew_session(&write.new_member_id, cx.now_ms);
     }
 }

@@ -28,7 +28,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_up_on_anything_else() {
+    fn returns_none_for_malformed_metadata() {
         assert_eq!(topics(&[]), None);
         assert_eq!(topics(&[0, 0, 0x7f, 0xff, 0xff, 0xff]), None);
         assert_eq!(topics(&[0, 0, 0, 0, 0, 1, 0xff, 0xff]), None);

@@ -22,7 +22,7 @@ impl<R> Group<R> {
         if let Err(error) = self.validate_sync(&request) {
             // The request is late, but it shows that the member is alive.
             if error == Error::RebalanceInProgress {
-                self.touch(&request.member_id, cx.now_ms);
+                self.renew_session(&request.member_id, cx.now_ms);
             }
             return cx.out.reply(token, Response::Sync(SyncResponse::failed(error)));
         }
@@ -30,7 +30,7 @@ impl<R> Group<R> {
         if self.state == State::CompletingRebalance {
             return self.await_assignment(request, token, cx);
         }
-        self.touch(&request.member_id, cx.now_ms);
+        self.renew_session(&request.member_id, cx.now_ms);
         let response = self.assigned_response(&request.member_id);
         cx.out.reply(token, Response::Sync(response));
     }
@@ -85,7 +85,7 @@ impl<R> Group<R> {
         if self.state != State::CompletingRebalance || self.generation_id != write.generation_id {
             return;
         }
-        self.transition_to(State::Stable, cx.time_of_day_ms());
+        self.transition_to(State::Stable, cx.wall_clock_ms());
         cx.out
             .events
             .push(Event::Stable { group_id: self.group_id.to_string(), generation_id: self.generation_id });
@@ -95,8 +95,8 @@ impl<R> Group<R> {
         let member_ids: Vec<String> = self.members.keys().cloned().collect();
         for member_id in member_ids {
             let response = self.assigned_response(&member_id);
-            if self.answer_sync(&member_id, response, cx) {
-                self.touch(&member_id, cx.now_ms);
+            if self.respond_to_sync(&member_id, response, cx) {
+                self.renew_session(&member_id, cx.now_ms);
             }
         }
     }

@@ -1,8 +1,8 @@
 //! The server-side partition assignors.
 
-mod board;
 mod mixed;
 mod range;
+mod table;
 mod uniform;
 
 use std::sync::Arc;

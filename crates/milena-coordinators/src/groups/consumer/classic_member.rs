@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::embedded::{EmbeddedSubscription, is_streams};
 use super::liveness::NEVER;
+use super::pending::{PendingRequest, ResponseKind};
 use super::requests::AWAY;
 use super::state::Member;
-use super::waiting::{Answer, Waiting};
 use super::{Group, Topics};
 use crate::groups::classic::{
     CONSUMER, Context, HeartbeatRequest, JoinRequest, JoinResponse, LeavingMember, LeftMember, Protocol,
@@ -49,7 +49,7 @@ impl<R> Group<R> {
         if cx.config.consumer_migration == Migration::NONE {
             return Err(Error::InconsistentGroupProtocol);
         }
-        let holder = self.holder(request.group_instance_id.as_deref());
+        let holder = self.static_member(request.group_instance_id.as_deref());
         let is_known = holder.is_some() || self.state.members.contains_key(request.member_id.as_str());
         if !is_known && self.state.members.len() >= cx.config.consumer_max_size {
             return Err(Error::GroupMaxSizeReached);
@@ -87,7 +87,7 @@ impl<R> Group<R> {
         cx: &mut Context<'_, R>,
     ) {
         let mut records = Vec::new();
-        self.bring_back_static_member(request.group_instance_id.as_deref(), &id, &mut records);
+        self.restore_static_member(request.group_instance_id.as_deref(), &id, &mut records);
         let last = self.state.members.get(&id).map(|member| member.metadata.clone()).unwrap_or_default();
         let rebalance_timeout_ms = match request.rebalance_timeout_ms {
             ..0 => request.session_timeout_ms,
@@ -107,11 +107,11 @@ impl<R> Group<R> {
             }),
         };
         let subscription_changed = self.set_metadata(&id, metadata, &mut records, cx);
-        self.touch(&id, cx);
+        self.renew_session(&id, cx);
         self.set_deadline(&id, NEVER, cx, |deadlines| &mut deadlines.join_ms);
         let owned = Some(subscription.owned);
-        let waiting = Waiting { id, owned, subscription_changed, answer: Answer::Join, token };
-        self.answer_with_targets(waiting, records, cx);
+        let waiting = PendingRequest { id, owned, subscription_changed, answer: ResponseKind::Join, token };
+        self.respond_when_assigned(waiting, records, cx);
     }
 
     /// Builds the JoinGroup response. The member must send SyncGroup within its rebalance timeout.
@@ -141,7 +141,7 @@ impl<R> Group<R> {
         let assignment = self.assignment_for(request, cx);
         let response = match assignment {
             Ok(assignment) => {
-                self.touch(&id, cx);
+                self.renew_session(&id, cx);
                 self.set_deadline(&id, NEVER, cx, |deadlines| &mut deadlines.sync_ms);
                 SyncResponse {
                     error: None,
@@ -172,7 +172,7 @@ impl<R> Group<R> {
         }
         // A member that must revoke partitions has already rejoined, and now learns which ones it keeps.
         let has_joined = member.current.state == MemberState::UnrevokedPartitions;
-        if self.is_behind(member, cx) && !has_joined {
+        if self.has_newer_target(member, cx) && !has_joined {
             return Err(Error::RebalanceInProgress);
         }
         let known = cx.topics.ok_or(Error::CoordinatorLoadInProgress)?;
@@ -191,11 +191,11 @@ impl<R> Group<R> {
         let instance_id = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance_id, request.generation_id)?;
         let id: Arc<str> = request.member_id.as_str().into();
-        let must_join = self.is_behind(member, cx)
+        let must_join = self.has_newer_target(member, cx)
             || member.current.state == MemberState::UnrevokedPartitions
             || (member.current.state == MemberState::UnreleasedPartitions
                 && !self.waits_for_others(&id, member));
-        self.touch(&id, cx);
+        self.renew_session(&id, cx);
         if must_join {
             self.expect_join(&id, cx);
             return Err(Error::RebalanceInProgress);
@@ -206,9 +206,9 @@ impl<R> Group<R> {
     /// Returns whether the member has a newer target, or will have one as soon as any member joins. An epoch
     /// that still waits for the assignment interval does not count, because the member would rejoin in a
     /// loop.
-    fn is_behind(&self, member: &Member, cx: &Context<'_, R>) -> bool {
-        let may_share_out = self.assigning.is_none() && self.share_out_due_ms(cx) <= cx.now_ms;
-        let epoch = if may_share_out { self.state.epoch() } else { self.state.target_epoch() };
+    fn has_newer_target(&self, member: &Member, cx: &Context<'_, R>) -> bool {
+        let may_assign = self.assigning.is_none() && self.assignment_due_ms(cx) <= cx.now_ms;
+        let epoch = if may_assign { self.state.epoch() } else { self.state.target_epoch() };
         member.current.epoch < epoch
     }
 
@@ -234,7 +234,7 @@ impl<R> Group<R> {
             return Err(Error::CoordinatorNotAvailable);
         }
         if instance_id.is_some() {
-            let (holder, _) = self.holder(instance_id).ok_or(Error::UnknownMemberId)?;
+            let (holder, _) = self.static_member(instance_id).ok_or(Error::UnknownMemberId)?;
             if **holder != *id {
                 return Err(Error::FencedInstanceId);
             }
@@ -268,7 +268,7 @@ impl<R> Group<R> {
     }
 
     fn leaving_member_id(&self, leaving: &LeavingMember) -> Result<Arc<str>, Error> {
-        let id = match self.holder(leaving.group_instance_id.as_deref()) {
+        let id = match self.static_member(leaving.group_instance_id.as_deref()) {
             Some((id, _)) if leaving.member_id.is_empty() || *leaving.member_id == **id => id.clone(),
             Some(_) => return Err(Error::FencedInstanceId),
             None if leaving.group_instance_id.is_some() => return Err(Error::UnknownMemberId),
@@ -280,7 +280,7 @@ impl<R> Group<R> {
     }
 
     /// Returns whether the group can be downgraded: it has members, and all of them use the classic protocol.
-    pub(crate) fn speaks_classic_alone(&self, config: &Config) -> bool {
+    pub(crate) fn has_only_classic_members(&self, config: &Config) -> bool {
         let mut members = self.state.members.values();
         let count = self.state.members.len();
         self.waiting.is_empty()

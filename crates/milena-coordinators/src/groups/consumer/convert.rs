@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::embedded::{EmbeddedAssignment, EmbeddedSubscription, is_streams};
+use super::pending::indexes;
 use super::topics::Topics;
-use super::waiting::indexes;
 use super::{Group, Refusal, State};
 use crate::groups::Error;
-use crate::groups::classic::{HandedOver, Handover};
+use crate::groups::classic::{Handover, MigratingMember};
 use crate::groups::log::{
     ClassicMember, ConsumerRecord, CurrentAssignment, GroupEpoch, HeldPartitions, MemberMetadata,
     MemberState, MemberValue, Record, Subscription, TargetEpoch,
@@ -20,7 +20,8 @@ impl<R> Group<R> {
         handover: Handover,
         topics: &dyn Topics,
     ) -> Result<(Self, Vec<Record>), Refusal> {
-        let Handover { generation_id: epoch, protocol_name, members: taken_over, has_seats } = handover;
+        let Handover { generation_id: epoch, protocol_name, members: taken_over, has_reservations } =
+            handover;
         let assignor = protocol_name.unwrap_or_default();
         let mut members = Vec::with_capacity(taken_over.len());
         for member in taken_over {
@@ -32,7 +33,7 @@ impl<R> Group<R> {
             group.put(ConsumerRecord::Member(id.clone(), Some(metadata.clone())), &mut records);
         }
         // A mismatched hash makes the first heartbeat bump the group epoch.
-        let metadata_hash = if has_seats { 0 } else { group.state.metadata_hash(topics) };
+        let metadata_hash = if has_reservations { 0 } else { group.state.metadata_hash(topics) };
         group.put(ConsumerRecord::Epoch(Some(GroupEpoch { epoch, metadata_hash })), &mut records);
         for (id, _, current) in &members {
             let target = indexes(&current.assigned);
@@ -62,7 +63,7 @@ impl<R> Group<R> {
                 subscription: bytes::Bytes::new(),
                 assignment: member.assignment(topics).unwrap_or_default(),
             };
-            HandedOver { value, protocols: classic.protocols }
+            MigratingMember { value, protocols: classic.protocols }
         });
         // Members continue in the epoch that they know. The group epoch may be higher.
         let epochs = self.state.members.values().map(|member| member.current.epoch);
@@ -70,7 +71,7 @@ impl<R> Group<R> {
             generation_id: epochs.max().unwrap_or(0),
             protocol_name: None,
             members: members.collect(),
-            has_seats: false,
+            has_reservations: false,
         }
     }
 }
@@ -80,12 +81,12 @@ impl<R> Group<R> {
 pub(crate) const STICKY_ASSIGNORS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 fn take_over_member(
-    member: HandedOver,
+    member: MigratingMember,
     epoch: i32,
     assignor: &str,
     topics: &dyn Topics,
 ) -> Result<(Arc<str>, MemberMetadata, CurrentAssignment), Refusal> {
-    let HandedOver { value, protocols } = member;
+    let MigratingMember { value, protocols } = member;
     let refuse = |message| Refusal::new(Error::GroupIdNotFound, message);
     if is_streams(&protocols) {
         let message = "a Kafka Streams application uses this group id; use a different group id";

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::pending::indexes;
 use super::reconcile::holds;
-use super::waiting::indexes;
 use super::{AWAY, Group, Heartbeat, HeartbeatRequest};
 use crate::groups::classic::Context;
 use crate::groups::log::{
@@ -48,9 +48,9 @@ impl<R> Group<R> {
             return;
         }
         let mut records = Vec::new();
-        let replaced = self.holder(request.instance_id.as_deref()).map(|(holder, _)| holder.clone());
+        let replaced = self.static_member(request.instance_id.as_deref()).map(|(holder, _)| holder.clone());
         if let Some(replaced) = replaced.filter(|holder| *holder != id) {
-            self.forget_member(&replaced, &mut records);
+            self.delete_member(&replaced, &mut records);
         }
         let (is_new, last) = (last.is_none(), last.unwrap_or_default());
         let current = last.current.after(&told, request.owned.take().as_ref());
@@ -58,7 +58,7 @@ impl<R> Group<R> {
         let regex = metadata.subscription.regex.clone();
         if is_new || metadata != last.metadata {
             self.put(ConsumerRecord::Member(id.clone(), Some(metadata)), &mut records);
-            self.forget_unwanted_regexes(&mut records);
+            self.remove_unused_regexes(&mut records);
         }
         if let Some(regex) = regex {
             self.copy_matches(&regex, &current.assigned, &mut records, cx);
@@ -80,8 +80,8 @@ impl<R> Group<R> {
     pub(crate) fn remove_copied(&mut self, id: &str, cx: &mut Context<'_, R>) {
         if self.state.members.contains_key(id) {
             let mut records = Vec::new();
-            self.forget_member(&id.into(), &mut records);
-            self.forget_unwanted_regexes(&mut records);
+            self.delete_member(&id.into(), &mut records);
+            self.remove_unused_regexes(&mut records);
             self.write(records, cx);
         }
     }

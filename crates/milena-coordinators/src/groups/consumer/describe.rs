@@ -41,6 +41,6 @@ impl<R> Group<R> {
 
     /// Returns whether any member subscribes to `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.state.subscriptions().any(|subscription| self.state.wants(subscription, topic))
+        self.state.subscriptions().any(|subscription| self.state.subscribes_to(subscription, topic))
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::pending::{PendingRequest, ResponseKind};
 use super::reconcile::holds;
 use super::requests::{AWAY, Heartbeat, HeartbeatRequest, JOINING, LEAVING, Refusal};
 use super::state::Member;
-use super::waiting::{Answer, Waiting};
 use super::{Group, TopicRegex};
 use crate::groups::classic::Context;
 use crate::groups::effects::Response;
@@ -107,7 +107,7 @@ impl<R> Group<R> {
 
     fn admit(&self, request: &HeartbeatRequest, config: &Config) -> Result<(), Refusal> {
         let joins = request.member_epoch == JOINING;
-        let holder = self.holder(request.instance_id.as_deref());
+        let holder = self.static_member(request.instance_id.as_deref());
         if let Some((holder, member)) = holder.filter(|(id, _)| ***id != *request.member_id) {
             let error = match joins {
                 // The static member left temporarily, or it is a classic member that restarts with the new
@@ -137,7 +137,7 @@ impl<R> Group<R> {
     }
 
     /// Returns the static member with the given instance id.
-    pub(super) fn holder(&self, instance_id: Option<&str>) -> Option<(&Arc<str>, &Member)> {
+    pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<(&Arc<str>, &Member)> {
         let id = self.state.static_members.get(instance_id?)?;
         Some((id, self.state.members.get(id)?))
     }
@@ -148,45 +148,45 @@ impl<R> Group<R> {
             "" => request.new_member_id.to_string().into(),
             id => id.into(),
         };
-        self.bring_back_static_member(request.instance_id.as_deref(), &id, &mut records);
+        self.restore_static_member(request.instance_id.as_deref(), &id, &mut records);
         let had_left = self.state.members.get(&id).is_some_and(|member| member.is_vacancy());
-        self.bring_back_to_vacancy(&id, &mut records);
+        self.reclaim_vacancy(&id, &mut records);
         let member = self.state.members.get(&id);
         // A member that sends a full request or an old epoch may have missed a response.
         let is_full = request.is_full();
         let up_to_date = member.filter(|member| !is_full && request.member_epoch == member.current.epoch);
         let known = up_to_date.map(|member| member.current.assigned.clone());
-        let answer = Answer::Heartbeat { known };
+        let answer = ResponseKind::Heartbeat { known };
         let owned = request.owned.take();
         let viewer = request.viewer.take();
         let subscription_changed =
             if member.is_some_and(|member| !had_left && request.repeats(&member.metadata)) {
-                self.raise_epoch(false, &mut records, cx);
+                self.bump_epoch(false, &mut records, cx);
                 false
             } else {
                 let is_new = member.is_none();
                 let last = member.filter(|_| !had_left).map(|member| member.metadata.clone());
                 let metadata = request.metadata(last.unwrap_or_default());
-                if is_new && self.has_seat_for(&metadata, cx.config) {
-                    self.seat(&id, metadata.clone(), &mut records, cx);
+                if is_new && self.can_join_as_spare(&metadata, cx.config) {
+                    self.add_spare(&id, metadata.clone(), &mut records, cx);
                 }
                 self.set_metadata(&id, metadata, &mut records, cx)
             };
         self.offer_vacancy(&id, &mut records, cx);
-        self.touch(&id, cx);
-        self.look_as(&id, viewer);
-        let waiting = Waiting { id, owned, subscription_changed, answer, token };
-        self.answer_with_targets(waiting, records, cx);
+        self.renew_session(&id, cx);
+        self.set_topic_viewer(&id, viewer);
+        let waiting = PendingRequest { id, owned, subscription_changed, answer, token };
+        self.respond_when_assigned(waiting, records, cx);
     }
 
     /// Restores the assignment of a static member that rejoins with its old or a new member id.
-    pub(super) fn bring_back_static_member(
+    pub(super) fn restore_static_member(
         &mut self,
         instance_id: Option<&str>,
         id: &Arc<str>,
         records: &mut Vec<ConsumerRecord>,
     ) {
-        let Some((last, member)) = self.holder(instance_id) else { return };
+        let Some((last, member)) = self.static_member(instance_id) else { return };
         if last == id && member.current.epoch != AWAY {
             return;
         }
@@ -194,7 +194,7 @@ impl<R> Group<R> {
         let current = CurrentAssignment { epoch: JOINING, previous_epoch: JOINING, ..member.current };
         if last != *id {
             let target = self.state.target(&last);
-            self.forget_member(&last, records);
+            self.delete_member(&last, records);
             self.put(ConsumerRecord::Member(id.clone(), Some(member.metadata)), records);
             self.put(ConsumerRecord::Target(id.clone(), Some((*target).clone())), records);
         }
@@ -202,9 +202,9 @@ impl<R> Group<R> {
     }
 
     /// Removes a member and adds its tombstones to `records`.
-    pub(super) fn forget_member(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
+    pub(super) fn delete_member(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
         self.deadlines.remove(id);
-        self.hurried.remove(id);
+        self.shortened_interval.remove(id);
         self.unconfirmed.remove(id);
         if self.deadlines.is_empty() {
             self.deadlines = BTreeMap::new();
@@ -218,7 +218,7 @@ impl<R> Group<R> {
         let id: Arc<str> = request.member_id.as_str().into();
         if request.instance_id.is_some() {
             let (holder, _) =
-                self.holder(request.instance_id.as_deref()).ok_or_else(|| unknown_member(&id))?;
+                self.static_member(request.instance_id.as_deref()).ok_or_else(|| unknown_member(&id))?;
             if *holder != id {
                 let message = format!("the instance id is in use by member {holder}");
                 return Err(Refusal::new(Error::FencedInstanceId, message));
@@ -233,7 +233,7 @@ impl<R> Group<R> {
             self.put(ConsumerRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
             // The member has a full session timeout to return.
-            self.touch(&id, cx);
+            self.renew_session(&id, cx);
             self.expect_revocation(&id, cx);
         } else if !member.is_vacancy() && !self.vacate(&id, 0, cx) {
             self.remove_members(&[(id, "left the group")], cx);

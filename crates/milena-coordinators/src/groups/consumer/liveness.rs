@@ -56,9 +56,9 @@ impl<R> Group<R> {
     }
 
     /// Renews a member's session.
-    pub(super) fn touch(&mut self, id: &Arc<str>, cx: &Context<'_, R>) {
+    pub(super) fn renew_session(&mut self, id: &Arc<str>, cx: &Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else { return };
-        let timeout_ms = self.patience_ms(member, cx.config);
+        let timeout_ms = self.session_timeout_ms(member, cx.config);
         self.set_deadline(id, timeout_ms, cx, |deadlines| &mut deadlines.session_ms);
     }
 
@@ -91,10 +91,10 @@ impl<R> Group<R> {
     pub(crate) fn loaded(&mut self, cx: &Context<'_, R>) {
         let members: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
         for id in members {
-            self.touch(&id, cx);
+            self.renew_session(&id, cx);
             self.expect_revocation(&id, cx);
         }
-        self.seats_loaded(cx);
+        self.restart_grace_periods(cx);
     }
 
     /// Handles expired deadlines.
@@ -109,13 +109,13 @@ impl<R> Group<R> {
         let session_ms = i64::from(cx.config.timeouts(&self.group_id).session_ms);
         due.retain(|(id, reason)| *reason != SESSION_ENDED || !self.vacate(id, session_ms, cx));
         self.remove_members(&due, cx);
-        self.look_after_spares(cx);
-        self.answer_waiting(cx);
+        self.expire_spares(cx);
+        self.respond_to_pending(cx);
         let sessions = self.deadlines.values().map(|deadlines| deadlines.next().0);
         let waiting = self.waiting.iter().map(|(deadline_ms, _)| *deadline_ms);
         self.wake_at_ms =
             sessions.chain(waiting).chain(self.spares_until_ms.front().copied()).min().unwrap_or(NEVER);
-        self.share_out(cx);
+        self.start_assignment(cx);
     }
 
     /// Removes members and reassigns their partitions.
@@ -125,18 +125,18 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         for (id, reason) in members {
-            self.forget_member(id, &mut records);
+            self.delete_member(id, &mut records);
             cx.out.events.push(Event::MemberRemoved {
                 group_id: self.group_id.to_string(),
                 member_id: id.to_string(),
                 reason,
             });
         }
-        for id in self.needless_vacancies() {
-            self.forget_member(&id, &mut records);
+        for id in self.orphaned_vacancies() {
+            self.delete_member(&id, &mut records);
         }
-        self.forget_unwanted_regexes(&mut records);
-        self.raise_epoch(true, &mut records, cx);
+        self.remove_unused_regexes(&mut records);
+        self.bump_epoch(true, &mut records, cx);
         self.write(records, cx);
         self.start_work(cx);
     }

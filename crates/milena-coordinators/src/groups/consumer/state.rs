@@ -131,11 +131,11 @@ impl State {
         {
             self.static_members.remove(instance_id);
         }
-        self.forget_past_members();
+        self.release_capacity();
     }
 
     /// Frees the capacity that the collections retain after the last member has left.
-    fn forget_past_members(&mut self) {
+    fn release_capacity(&mut self) {
         if !self.members.is_empty() {
             return;
         }
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Returns whether a subscription includes `topic` by name or regular expression.
-    pub(super) fn wants(&self, subscription: &Subscription, topic: &str) -> bool {
+    pub(super) fn subscribes_to(&self, subscription: &Subscription, topic: &str) -> bool {
         subscription.topics.contains(topic)
             || self.resolved(subscription).is_some_and(|resolved| resolved.topics.contains(topic))
     }
@@ -220,13 +220,13 @@ impl State {
     }
 
     /// Returns the regular expressions that members subscribe to.
-    pub(super) fn wanted_regexes(&self) -> BTreeSet<&str> {
+    pub(super) fn subscribed_regexes(&self) -> BTreeSet<&str> {
         self.subscriptions().filter_map(|subscription| subscription.regex.as_deref()).collect()
     }
 
     /// Returns the resolved regular expressions that no member subscribes to anymore.
-    pub(super) fn unwanted_regexes(&self) -> Vec<Arc<str>> {
-        let wanted = self.wanted_regexes();
+    pub(super) fn unused_regexes(&self) -> Vec<Arc<str>> {
+        let wanted = self.subscribed_regexes();
         self.regexes.keys().filter(|regex| !wanted.contains(&***regex)).cloned().collect()
     }
 

@@ -18,7 +18,7 @@ pub trait Viewer: Debug + Send + Sync {
 }
 
 /// A regular expression to resolve, with the authorization filter. `None` allows all topics.
-pub(super) type Wanted = (Arc<str>, Option<Arc<dyn Viewer>>);
+pub(super) type RegexQuery = (Arc<str>, Option<Arc<dyn Viewer>>);
 
 /// Maximum size of a compiled expression, in bytes.
 const MAX_SIZE: usize = 1024 * 1024;
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused_with_the_reason() {
+    fn invalid_regex_is_rejected_with_reason() {
         assert!(TopicRegex::new("").is_ok());
         let refusal = TopicRegex::new("orders-(").unwrap_err();
         assert_eq!(refusal.message, "orders-( is not a valid regular expression: unclosed group");

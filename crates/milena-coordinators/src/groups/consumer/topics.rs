@@ -29,7 +29,7 @@ pub struct Topic {
 pub(crate) struct KnownTopics {
     pub(crate) topics: Arc<dyn Topics>,
     /// Identifies the metadata image that the topics come from.
-    pub(crate) picture: usize,
+    pub(crate) image_id: usize,
     /// Incremented for each new metadata image.
     pub(crate) version: u64,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::assignor::{Assignor, AssignorGroup};
-use super::topic_regex::{Wanted, compile};
+use super::topic_regex::{RegexQuery, compile};
 use super::topics::KnownTopics;
 use crate::groups::log::{Partitions, ResolvedRegex};
 use crate::groups::streams;
@@ -32,7 +32,7 @@ pub struct Assigning {
 #[derive(Debug)]
 pub struct Resolving {
     pub(super) group_id: Arc<str>,
-    pub(super) regexes: Vec<Wanted>,
+    pub(super) regexes: Vec<RegexQuery>,
     pub(super) known: KnownTopics,
     pub(super) timestamp_ms: i64,
 }

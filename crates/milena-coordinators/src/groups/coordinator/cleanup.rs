@@ -35,9 +35,9 @@ impl<R> Slot<R> {
     fn clean_up(&mut self, doubted_ms: i64, cx: &mut Context<'_, R>) {
         let Some(base) = self.group.expiry_base().filter(|_| self.copied.is_none()) else { return };
         let retention_ms = cx.config.offsets_retention_ms;
-        let believed_ms = cx.time_of_day_ms().saturating_sub(doubted_ms);
+        let trusted_ms = cx.wall_clock_ms().saturating_sub(doubted_ms);
         let expired =
-            self.offsets.expired(base, believed_ms, retention_ms, |topic| self.group.is_subscribed_to(topic));
+            self.offsets.expired(base, trusted_ms, retention_ms, |topic| self.group.is_subscribed_to(topic));
         let all = expired.len() == self.offsets.iter().count() && !self.offsets.has_undecided();
         if !expired.is_empty() {
             let group_id = self.group.group_id().to_string();
@@ -46,7 +46,7 @@ impl<R> Slot<R> {
         if all && self.writes == 0 && self.group.is_deletable() {
             return self.delete(None, cx);
         }
-        self.take_back(expired, cx);
+        self.write_offset_tombstones(expired, cx);
     }
 
     /// Deletes the group's offsets for `topics`. `undecided` lists those that belong to open transactions.
@@ -65,10 +65,10 @@ impl<R> Slot<R> {
             let offsets = offsets.filter(|(_, offset)| topic.may_be(offset.value.topic_id));
             gone.extend(offsets.map(|(partition, _)| (topic.name.as_str().into(), partition)));
         }
-        self.take_back(gone.into_iter().collect(), cx);
+        self.write_offset_tombstones(gone.into_iter().collect(), cx);
     }
 
-    fn take_back(&mut self, offsets: Vec<(Arc<str>, i32)>, cx: &mut Context<'_, R>) {
+    fn write_offset_tombstones(&mut self, offsets: Vec<(Arc<str>, i32)>, cx: &mut Context<'_, R>) {
         if !offsets.is_empty() {
             let group_id = self.group.group_id().clone();
             let records = tombstones(&group_id, offsets);

@@ -14,12 +14,12 @@ use crate::groups::log::Record;
 use crate::groups::{Effects, Error, Response, consumer};
 
 impl<R> Coordinator<R> {
-    /// Updates the topic snapshot if `picture`, the identity of the metadata image, has changed.
+    /// Updates the topic snapshot if `image_id`, the identity of the metadata image, has changed.
     /// Consumer-protocol groups are not served before the first call.
-    pub fn see_topics(&mut self, picture: usize, topics: impl FnOnce() -> Arc<dyn Topics>) {
-        if self.topics.as_ref().is_none_or(|known| known.picture != picture) {
+    pub fn update_topics(&mut self, image_id: usize, topics: impl FnOnce() -> Arc<dyn Topics>) {
+        if self.topics.as_ref().is_none_or(|known| known.image_id != image_id) {
             let version = self.topics.as_ref().map_or(1, |known| known.version.wrapping_add(1));
-            self.topics = Some(KnownTopics { topics: topics(), picture, version });
+            self.topics = Some(KnownTopics { topics: topics(), image_id, version });
         }
     }
 
@@ -140,7 +140,7 @@ impl<R> Slot<R> {
     /// Downgrades the group to the classic protocol once no consumer-protocol member remains.
     pub(super) fn become_classic(&mut self, cx: &mut Context<'_, R>) {
         let Group::Consumer(group) = &mut self.group else { return };
-        let may = cx.config.consumer_migration.to_classic && group.speaks_classic_alone(cx.config);
+        let may = cx.config.consumer_migration.to_classic && group.has_only_classic_members(cx.config);
         let Some(known) = cx.topics.filter(|_| may) else { return };
         let group_id = group.group_id().clone();
         let handover = group.hand_over(&*known.topics);
@@ -154,11 +154,11 @@ impl<R> Slot<R> {
 
     /// Replaces an empty consumer-protocol or Streams group with a classic group, so that a classic member
     /// can join.
-    pub(super) fn make_room_for_classic(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn replace_empty_with_classic(&mut self, cx: &mut Context<'_, R>) {
         if matches!(self.group, Group::Consumer(_) | Group::Streams(_)) && self.group.is_deletable() {
             let group_id = self.group.group_id().clone();
-            let records = self.group.delete(cx.time_of_day_ms());
-            self.group = Group::Classic(classic::Group::new(group_id.clone(), cx.time_of_day_ms()));
+            let records = self.group.delete(cx.wall_clock_ms());
+            self.group = Group::Classic(classic::Group::new(group_id.clone(), cx.wall_clock_ms()));
             cx.out.write(group_id, records, Completion::None);
         }
     }

@@ -12,7 +12,7 @@ use super::{Coordinator, Group, Slot};
 use crate::Guard;
 use crate::groups::classic::{Context, CopiedGeneration, JoinRequest, JoinResponse};
 use crate::groups::consumer::{self, Heartbeat, HeartbeatRequest, LEAVING, State};
-use crate::groups::effects::{Completion, Part};
+use crate::groups::effects::{Completion, TransactionPart};
 use crate::groups::log::{OffsetKey, OffsetValue, Record};
 use crate::groups::offsets::{CommitRequest, CommittedOffset};
 use crate::groups::{Effects, Error, Response};
@@ -31,7 +31,7 @@ pub(super) enum Copied {
 
 /// A response from the source to a member.
 #[derive(Debug)]
-pub enum Told {
+pub enum SourceResponse {
     /// The member joined a generation.
     Joined(Box<(JoinRequest, JoinResponse)>),
     /// The member received its assignment.
@@ -85,7 +85,7 @@ impl<R> Coordinator<R> {
     pub fn copy_members(
         &mut self,
         group_id: &str,
-        told: Told,
+        told: SourceResponse,
         now_ms: i64,
         effects: &mut Effects<R>,
     ) -> Result<(), Error> {
@@ -180,7 +180,7 @@ impl<R> Coordinator<R> {
         }
         self.run(&group_id, now_ms, effects, |slot, cx| {
             slot.commit(request, token, cx);
-            let part = transaction.map(|(producer, guard)| Part::Offsets(producer, guard));
+            let part = transaction.map(|(producer, guard)| TransactionPart::Offsets(producer, guard));
             cx.out.writes.iter_mut().for_each(|write| write.part = part);
         });
     }
@@ -236,28 +236,28 @@ impl<R> Coordinator<R> {
 }
 
 impl<R> Slot<R> {
-    fn copy_members(&mut self, told: Told, cx: &mut Context<'_, R>) {
+    fn copy_members(&mut self, told: SourceResponse, cx: &mut Context<'_, R>) {
         match told {
             // For a group with members of both protocols, only the consumer-protocol members are copied.
-            Told::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
-            Told::Joined(joined) => {
+            SourceResponse::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
+            SourceResponse::Joined(joined) => {
                 if self.copied.is_none() {
                     let generation = CopiedGeneration::default();
-                    let group = generation.group(self.group.group_id().clone(), cx.time_of_day_ms());
+                    let group = generation.group(self.group.group_id().clone(), cx.wall_clock_ms());
                     self.begin_copy(Group::Classic(group), cx);
                     self.copied = Some(Box::new(Copied::Classic { generation, is_written: false }));
                 }
                 self.change_generation(|generation| generation.joined(joined.0, joined.1));
             }
-            Told::Assigned { member_id, generation_id, assignment } => {
+            SourceResponse::Assigned { member_id, generation_id, assignment } => {
                 self.change_generation(|generation| {
                     generation.assigned(&member_id, generation_id, &assignment)
                 });
             }
-            Told::Heartbeat(beat) if beat.1.member_epoch == LEAVING => {
-                self.copy_members(Told::Gone(vec![beat.1.member_id]), cx);
+            SourceResponse::Heartbeat(beat) if beat.1.member_epoch == LEAVING => {
+                self.copy_members(SourceResponse::Gone(vec![beat.1.member_id]), cx);
             }
-            Told::Heartbeat(beat) => {
+            SourceResponse::Heartbeat(beat) => {
                 if !matches!(self.copied.as_deref(), Some(Copied::Consumer)) {
                     let group = consumer::Group::new(self.group.group_id().clone(), State::default());
                     self.begin_copy(Group::Consumer(group), cx);
@@ -267,7 +267,7 @@ impl<R> Slot<R> {
                     self.copied = group.is_copy().then(|| Box::new(Copied::Consumer));
                 }
             }
-            Told::Gone(members) => {
+            SourceResponse::Gone(members) => {
                 self.change_generation(|generation| members.iter().for_each(|id| generation.remove(id)));
                 if let (Some(_), Group::Consumer(group)) = (&self.copied, &mut self.group) {
                     members.iter().for_each(|id| group.remove_copied(id, cx));
@@ -281,7 +281,7 @@ impl<R> Slot<R> {
     fn begin_copy(&mut self, group: Group<R>, cx: &mut Context<'_, R>) {
         let mut last = std::mem::replace(&mut self.group, group);
         if !last.is_unused() {
-            let records = last.delete(cx.time_of_day_ms());
+            let records = last.delete(cx.wall_clock_ms());
             cx.out.write(last.group_id().clone(), records, Completion::None);
         }
         last.unload(Error::NotCoordinator, &mut cx.out.replies);
@@ -300,9 +300,9 @@ impl<R> Slot<R> {
             return;
         };
         *is_written = true;
-        let (group_id, time_of_day_ms) = (self.group.group_id().clone(), cx.time_of_day_ms());
-        let value = Some(generation.record(time_of_day_ms));
-        self.group = Group::Classic(generation.group(group_id.clone(), time_of_day_ms));
+        let (group_id, wall_clock_ms) = (self.group.group_id().clone(), cx.wall_clock_ms());
+        let value = Some(generation.record(wall_clock_ms));
+        self.group = Group::Classic(generation.group(group_id.clone(), wall_clock_ms));
         if generation.members().next().is_none() {
             self.copied = None;
         }

@@ -92,10 +92,10 @@ impl<R> Group<R> {
     }
 
     /// Marks the group as being deleted, which rejects further joins. Returns its tombstones.
-    pub(super) fn delete(&mut self, time_of_day_ms: i64) -> Vec<Record> {
+    pub(super) fn delete(&mut self, wall_clock_ms: i64) -> Vec<Record> {
         match self {
             Self::Classic(group) => {
-                group.mark_dead(time_of_day_ms);
+                group.mark_dead(wall_clock_ms);
                 vec![Record::Group { group_id: group.group_id().clone(), value: None }]
             }
             Self::Consumer(group) => group.delete(),

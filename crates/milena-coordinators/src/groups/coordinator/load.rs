@@ -8,14 +8,14 @@ use crate::groups::classic::{self, Context, CopiedGeneration};
 use crate::groups::consumer::{self, State};
 use crate::groups::effects::Outbox;
 use crate::groups::log::{DecodeError, GroupValue, OffsetKey, OffsetValue, Record};
-use crate::groups::offsets::{Offsets, UndecidedOffsets};
+use crate::groups::offsets::{Offsets, TransactionalOffsets};
 use crate::groups::{Config, Effects, share, streams};
 
 /// Builds a [`Coordinator`] from the records of its partition, oldest first.
 #[derive(Debug, Default)]
 pub struct Replay {
     groups: HashMap<Arc<str>, Loaded>,
-    undecided: UndecidedOffsets,
+    undecided: TransactionalOffsets,
 }
 
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Replay {
     fn offset(&mut self, key: &OffsetKey, value: Option<OffsetValue>, record_offset: i64) {
         let loaded = self.groups.entry(key.group_id.clone()).or_default();
         if value.is_none() {
-            self.undecided.take_back(key, &mut loaded.offsets);
+            self.undecided.discard(key, &mut loaded.offsets);
         }
         loaded.offsets.apply(key, value, record_offset);
         self.forget_if_gone(&key.group_id);

@@ -144,7 +144,7 @@ impl<R> Slot<R> {
         }
         let group_id = self.group.group_id().clone();
         let expire_timestamp_ms =
-            request.retention_time_ms.map(|retention_ms| cx.time_of_day_ms().saturating_add(retention_ms));
+            request.retention_time_ms.map(|retention_ms| cx.wall_clock_ms().saturating_add(retention_ms));
         let mut records = Vec::new();
         let mut outcome = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
@@ -162,14 +162,14 @@ impl<R> Slot<R> {
                     let value = OffsetValue {
                         expire_timestamp_ms,
                         topic_id: topic.topic_id,
-                        ..offset_value(partition, cx.time_of_day_ms())
+                        ..offset_value(partition, cx.wall_clock_ms())
                     };
                     records.push(Record::Offset { key, value: Some(value) });
                 }
             }
             outcome.push(CommittedTopic { name: topic.name, partitions });
         }
-        answer_when_written(group_id, records, token, Response::Commit(Ok(outcome)), cx);
+        respond_when_written(group_id, records, token, Response::Commit(Ok(outcome)), cx);
     }
 
     fn delete_offsets(&mut self, topics: &[(String, Vec<i32>)], token: R, cx: &mut Context<'_, R>) {
@@ -186,11 +186,11 @@ impl<R> Slot<R> {
             }
         }
         let records = tombstones(&group_id, deleted);
-        answer_when_written(group_id, records, token, Response::DeleteOffsets(Ok(outcome)), cx);
+        respond_when_written(group_id, records, token, Response::DeleteOffsets(Ok(outcome)), cx);
     }
 }
 
-fn answer_when_written<R>(
+fn respond_when_written<R>(
     group_id: Arc<str>,
     records: Vec<Record>,
     token: R,
@@ -215,12 +215,12 @@ fn check_metadata(metadata: Option<&str>, config: &Config) -> Result<(), Error> 
     }
 }
 
-fn offset_value(partition: CommitPartition, time_of_day_ms: i64) -> OffsetValue {
+fn offset_value(partition: CommitPartition, wall_clock_ms: i64) -> OffsetValue {
     OffsetValue {
         offset: partition.offset,
         leader_epoch: partition.leader_epoch,
         metadata: partition.metadata.unwrap_or_default(),
-        commit_timestamp_ms: partition.commit_timestamp_ms.unwrap_or(time_of_day_ms),
+        commit_timestamp_ms: partition.commit_timestamp_ms.unwrap_or(wall_clock_ms),
         expire_timestamp_ms: None,
         topic_id: None,
     }

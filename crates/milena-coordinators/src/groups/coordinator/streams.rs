@@ -95,7 +95,7 @@ impl<R> Slot<R> {
         next.check_heartbeat(request, cx)?;
         let mut last = std::mem::replace(&mut self.group, Group::Streams(Box::new(next)));
         cx.out.events.push(Event::Converted { group_id: group_id.to_string(), to: "streams" });
-        let records = last.delete(cx.time_of_day_ms());
+        let records = last.delete(cx.wall_clock_ms());
         cx.out.write(group_id, records, Completion::None);
         last.unload(Error::RebalanceInProgress, &mut cx.out.replies);
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use crate::Guard;
-use crate::groups::effects::{Completion, Outbox, Part, Submission};
+use crate::groups::effects::{Completion, Outbox, Submission, TransactionPart};
 use crate::groups::offsets::CommitRequest;
 use crate::groups::{Effects, Error, Response};
 use crate::transactions::{Marker, Producer};
@@ -27,7 +27,10 @@ impl<R> Coordinator<R> {
         let group_id = request.group_id.clone();
         self.run(&group_id, now_ms, effects, |slot, cx| {
             slot.commit(request, token, cx);
-            cx.out.writes.iter_mut().for_each(|write| write.part = Some(Part::Offsets(producer, guard)));
+            cx.out
+                .writes
+                .iter_mut()
+                .for_each(|write| write.part = Some(TransactionPart::Offsets(producer, guard)));
         });
     }
 
@@ -39,7 +42,7 @@ impl<R> Coordinator<R> {
             group_id: "".into(),
             records: Vec::new(),
             completion: Completion::Reply(token, Response::EndTransaction(Ok(()))),
-            part: Some(Part::End(marker)),
+            part: Some(TransactionPart::End(marker)),
         });
         self.submit(out, now_ms, effects);
     }

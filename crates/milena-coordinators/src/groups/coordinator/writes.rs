@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Coordinator, Group};
 use crate::groups::classic::Context;
-use crate::groups::effects::{Completion, Outbox, Part, Submission};
+use crate::groups::effects::{Completion, Outbox, Submission, TransactionPart};
 use crate::groups::log::{OffsetKey, OffsetValue, Record};
 use crate::groups::{Effects, Error, Event, Response};
 use crate::{Guard, InTransaction, Write, WriteId};
@@ -20,7 +20,7 @@ struct PendingWrite<R> {
     /// The offsets that the write commits or deletes, each with its index in the batch.
     offsets: Vec<(i64, OffsetKey, Option<OffsetValue>)>,
     /// The write's role in a transaction.
-    part: Option<Part>,
+    part: Option<TransactionPart>,
 }
 
 #[derive(Debug)]
@@ -94,18 +94,18 @@ impl<R> Coordinator<R> {
             slot.writes = slot.writes.saturating_sub(1);
             for (index, key, value) in write.offsets {
                 let record_offset = base_offset.saturating_add(index);
-                if let Some(Part::Offsets(producer, _)) = write.part {
+                if let Some(TransactionPart::Offsets(producer, _)) = write.part {
                     self.undecided.add(producer.id, key, value, record_offset);
                     continue;
                 }
                 slot.offsets.end_write(&key);
                 if value.is_none() {
-                    self.undecided.take_back(&key, &mut slot.offsets);
+                    self.undecided.discard(&key, &mut slot.offsets);
                 }
                 slot.offsets.apply(&key, value, record_offset);
             }
         }
-        if let Some(Part::End(marker)) = write.part {
+        if let Some(TransactionPart::End(marker)) = write.part {
             self.decide(marker.producer.id, marker.is_commit);
         }
         let mut out = Outbox { replies: write.held, ..Outbox::default() };
@@ -118,11 +118,11 @@ impl<R> Coordinator<R> {
     pub(super) fn submit(&mut self, out: Outbox<R>, now_ms: i64, effects: &mut Effects<R>) {
         for submission in out.writes {
             let (records, transaction) = match submission.part {
-                Some(Part::End(marker)) => {
+                Some(TransactionPart::End(marker)) => {
                     let (producer, guard) = (marker.producer, Guard::Epoch);
                     (Ok(vec![marker.record()]), Some(InTransaction { producer, is_marker: true, guard }))
                 }
-                Some(Part::Offsets(producer, guard)) => {
+                Some(TransactionPart::Offsets(producer, guard)) => {
                     (submission.encode(), Some(InTransaction { producer, is_marker: false, guard }))
                 }
                 None => (submission.encode(), None),

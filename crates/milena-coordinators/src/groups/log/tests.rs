@@ -119,14 +119,14 @@ fn writes_what_kafka_writes() {
 }
 
 #[test]
-fn refuses_what_does_not_fit() {
+fn encode_rejects_oversized_and_unknown_records() {
     let key = OffsetKey { group_id: "g".repeat(40_000).into(), ..offset_key() };
     assert!(Record::Offset { key, value: None }.encode().is_err());
     assert!(Record::Unknown { key_version: 9 }.encode().is_err());
 }
 
 #[test]
-fn leaves_records_of_other_protocols_alone() {
+fn unknown_record_types_are_skipped() {
     let key = hex("00090003677270");
     assert_eq!(Record::decode(&key, Some(&[0, 0])), Ok(Record::Unknown { key_version: 9 }));
 }

@@ -60,7 +60,7 @@ impl Assigning {
             places.rotate_left(turn.checked_rem(pool.members.len()).unwrap_or(0));
             turn = turn.wrapping_add(pool.partitions.len());
             let had = places.iter().filter_map(|place| self.members.get(*place)).map(|(_, had)| &**had);
-            let shares = share_out(&had.collect::<Vec<_>>(), &pool.partitions);
+            let shares = assign_pool(&had.collect::<Vec<_>>(), &pool.partitions);
             for (place, share) in places.into_iter().zip(shares) {
                 let Some(target) = targets.get_mut(place) else { continue };
                 for (topic_id, index) in share {
@@ -73,7 +73,7 @@ impl Assigning {
 }
 
 /// Returns the partitions of each member, given their previous assignments.
-fn share_out(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition>> {
+fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); had.len()];
     if had.is_empty() || partitions.is_empty() {
         return shares;
@@ -81,23 +81,23 @@ fn share_out(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition
     let per_partition = had.len().div_ceil(partitions.len());
     let total = per_partition * partitions.len();
     let (least, mut with_one_more) = (total / had.len(), total % had.len());
-    let mut seats = Seats(partitions.iter().map(|partition| (*partition, per_partition)).collect());
+    let mut openings = Openings(partitions.iter().map(|partition| (*partition, per_partition)).collect());
     for (share, had) in shares.iter_mut().zip(had) {
-        seats.take(share, least, each(had));
+        openings.take(share, least, each(had));
     }
     for (share, had) in shares.iter_mut().zip(had).filter(|(share, _)| share.len() == least) {
         if with_one_more > 0 {
-            seats.take(share, least + 1, each(had));
+            openings.take(share, least + 1, each(had));
             with_one_more -= share.len() - least;
         }
     }
     for share in &mut shares {
-        seats.fill(share, least);
+        openings.fill(share, least);
     }
     // Every opening gets filled, because its partition has fewer members than there are members at the
     // minimum.
     for share in &mut shares {
-        seats.fill(share, least + 1);
+        openings.fill(share, least + 1);
     }
     shares
 }
@@ -107,9 +107,9 @@ fn each(partitions: &Partitions) -> impl Iterator<Item = Partition> {
 }
 
 /// The number of additional members that each partition needs. Full partitions are removed.
-struct Seats(BTreeMap<Partition, usize>);
+struct Openings(BTreeMap<Partition, usize>);
 
-impl Seats {
+impl Openings {
     /// Adds partitions from `wanted` that have an opening, until the member has `size` partitions.
     fn take(&mut self, share: &mut Vec<Partition>, size: usize, wanted: impl Iterator<Item = Partition>) {
         for partition in wanted {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_partitions_come_and_go_and_shares_stay_even() {
+    fn assignment_stays_balanced_as_members_and_partitions_change() {
         let sizes = || (1..=9_usize).flat_map(|members| (1..=7).map(move |partitions| (members, partitions)));
         for (members, partitions) in sizes() {
             let first = assign(&vec![Partitions::new(); members], partitions);

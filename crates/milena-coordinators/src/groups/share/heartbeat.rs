@@ -15,7 +15,7 @@ const MAX_WAIT_MS: i64 = 1_500;
 /// A heartbeat that bumped the group epoch and waits for the new target, which saves its member a heartbeat
 /// interval.
 #[derive(Debug)]
-pub(super) struct Waiting<R> {
+pub(super) struct PendingRequest<R> {
     pub(super) deadline_ms: i64,
     pub(super) token: R,
     id: Arc<str>,
@@ -55,9 +55,9 @@ impl<R> Group<R> {
         let deadline_ms = cx.now_ms.saturating_add(MAX_WAIT_MS);
         if self.state.epoch() > epoch && self.assignment_due_ms(cx) < deadline_ms {
             self.arm(deadline_ms);
-            self.waiting.push(Waiting { deadline_ms, token, id, epoch: self.state.epoch(), is_full });
+            self.waiting.push(PendingRequest { deadline_ms, token, id, epoch: self.state.epoch(), is_full });
         } else {
-            self.answer(&id, is_full, token, cx);
+            self.respond(&id, is_full, token, cx);
         }
     }
 
@@ -99,10 +99,10 @@ impl<R> Group<R> {
     }
 
     /// Responds to pending requests that are ready or have timed out.
-    pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn respond_to_pending(&mut self, cx: &mut Context<'_, R>) {
         for waiting in std::mem::take(&mut self.waiting) {
             if waiting.epoch <= self.state.target_epoch() || waiting.deadline_ms <= cx.now_ms {
-                self.answer(&waiting.id, waiting.is_full, waiting.token, cx);
+                self.respond(&waiting.id, waiting.is_full, waiting.token, cx);
             } else {
                 self.waiting.push(waiting);
             }
@@ -110,7 +110,7 @@ impl<R> Group<R> {
     }
 
     /// Makes the member's target its current assignment, and responds.
-    fn answer(&mut self, id: &Arc<str>, is_full: bool, token: R, cx: &mut Context<'_, R>) {
+    fn respond(&mut self, id: &Arc<str>, is_full: bool, token: R, cx: &mut Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else {
             return self.reply(token, Err(self.unknown_member(id)), cx);
         };
@@ -168,7 +168,7 @@ impl<R> Group<R> {
             self.put(ShareRecord::TargetEpoch(Some(epoch)), &mut records);
         }
         self.write(&records, cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 }
 

@@ -18,7 +18,7 @@ use crate::groups::effects::{Completion, Response};
 use crate::groups::log::{ShareRecord, StatePartitions};
 
 /// The start offset that lets the partition leader choose where to start.
-const NOT_BEGUN: i64 = -1;
+const NO_START_OFFSET: i64 = -1;
 /// Maximum time that a request waits for its job.
 const MAX_WAIT_MS: i64 = 25_000;
 
@@ -98,7 +98,7 @@ impl<R> Group<R> {
 
     /// Returns whether the assignor must wait for the job. A retry of failed partitions does not delay the
     /// other partitions.
-    pub(super) fn holds_up_targets(&self) -> bool {
+    pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))
     }
 
@@ -115,7 +115,7 @@ impl<R> Group<R> {
                 (0..topic.partitions).filter(|index| initialized.is_none_or(|all| !all.contains(index)));
             // A partition added to a subscribed topic starts at 0, because it may get records before it is
             // assigned.
-            let start_offset = if initialized.is_some() { 0 } else { NOT_BEGUN };
+            let start_offset = if initialized.is_some() { 0 } else { NO_START_OFFSET };
             offsets.extend(missing.map(|index| ((topic.id, index), start_offset)));
         }
         if !offsets.is_empty() {
@@ -209,7 +209,7 @@ impl<R> Group<R> {
     ) {
         let mut records = Vec::new();
         if self.state.epoch() <= self.last_job_epoch {
-            self.raise_epoch(self.metadata_hash(), &mut records);
+            self.bump_epoch(self.metadata_hash(), &mut records);
         }
         self.last_job_epoch = self.state.epoch();
         self.put(ShareRecord::StatePartitions(Some(partitions)), &mut records);
@@ -276,7 +276,7 @@ impl<R> Group<R> {
         let mut records = Vec::new();
         self.put(ShareRecord::StatePartitions(Some(partitions)), &mut records);
         if !self.is_empty() {
-            self.raise_epoch(self.metadata_hash(), &mut records);
+            self.bump_epoch(self.metadata_hash(), &mut records);
         }
         self.write(&records, cx);
     }

@@ -27,7 +27,7 @@ impl<R> Group<R> {
             hash_topics(self.state.subscribed(&*known.topics).into_values().collect())
         });
         if has_subscribed || hash != last_hash {
-            self.raise_epoch(hash, records);
+            self.bump_epoch(hash, records);
             if self.initialize_at_ms == super::NEVER {
                 self.initialize_at_ms = cx.now_ms;
             }
@@ -40,7 +40,7 @@ impl<R> Group<R> {
         self.state.epoch.map_or(0, |epoch| epoch.metadata_hash)
     }
 
-    pub(super) fn raise_epoch(&mut self, metadata_hash: i64, records: &mut Vec<ShareRecord>) {
+    pub(super) fn bump_epoch(&mut self, metadata_hash: i64, records: &mut Vec<ShareRecord>) {
         let epoch = GroupEpoch { epoch: self.state.epoch().saturating_add(1), metadata_hash };
         self.put(ShareRecord::Epoch(Some(epoch)), records);
     }
@@ -49,7 +49,7 @@ impl<R> Group<R> {
     pub(super) fn start_work(&mut self, cx: &mut Context<'_, R>) {
         let Some(known) = cx.topics.filter(|_| !self.is_empty() && !self.is_dead) else { return };
         self.initialize_subscribed(&*known.topics, cx);
-        let is_at_work = self.assigning.is_some() || self.holds_up_targets();
+        let is_at_work = self.assigning.is_some() || self.blocks_assignment();
         if is_at_work || self.state.epoch() <= self.state.target_epoch() {
             return;
         }
@@ -107,10 +107,10 @@ impl<R> Group<R> {
                 self.put(ShareRecord::Target(id.clone(), Some(target)), &mut records);
             }
         }
-        let epoch = TargetEpoch { epoch: done.work.epoch, timestamp_ms: cx.time_of_day_ms() };
+        let epoch = TargetEpoch { epoch: done.work.epoch, timestamp_ms: cx.wall_clock_ms() };
         self.put(ShareRecord::TargetEpoch(Some(epoch)), &mut records);
         self.write(&records, cx);
         self.start_work(cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 }

@@ -65,7 +65,7 @@ impl Assigned {
 
 impl<R> Group<R> {
     /// Bumps the group epoch, taking the other fields from `next`.
-    pub(super) fn raise_epoch(
+    pub(super) fn bump_epoch(
         &mut self,
         next: GroupEpoch,
         records: &mut Vec<Record>,
@@ -86,7 +86,7 @@ impl<R> Group<R> {
         let last_ms = self.state.target_epoch.map(|epoch| epoch.timestamp_ms).filter(|at_ms| *at_ms != 0)?;
         // The range excludes future timestamps, because the previous coordinator's clock may have been ahead.
         (0..interval_ms)
-            .contains(&cx.time_of_day_ms().saturating_sub(last_ms))
+            .contains(&cx.wall_clock_ms().saturating_sub(last_ms))
             .then_some("assignment interval")
     }
 
@@ -159,7 +159,7 @@ impl<R> Group<R> {
         self.set_targets(done.work.epoch, targets, &mut records, cx);
         self.assign(offsets, &mut records, cx);
         self.write(records, cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 
     fn set_targets(
@@ -177,7 +177,7 @@ impl<R> Group<R> {
             }
             self.put(StreamsRecord::Target(id, Some(target)), records);
         }
-        let epoch = TargetEpoch { epoch, timestamp_ms: cx.time_of_day_ms() };
+        let epoch = TargetEpoch { epoch, timestamp_ms: cx.wall_clock_ms() };
         self.put(StreamsRecord::TargetEpoch(Some(epoch)), records);
     }
 }

@@ -11,41 +11,42 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 
 /// Computes the target assignments. `tasks` is sorted, and the flag marks stateful tasks.
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
-    let mut board = Board::new(members);
+    let mut table = AssignmentTable::new(members);
     let mut jobs = jobs(tasks, members);
     // Overloaded members lose the tasks that sort last: first those whose state a new member has, then some
     // of each subtopology.
-    let is_new = |seat: usize| members.get(seat).is_some_and(|member| member.target.is_empty());
-    let rank = |job: &Job<'_>| (job.holders.iter().any(|(.., seat)| is_new(*seat)), job.task.partition);
+    let is_new = |slot: usize| members.get(slot).is_some_and(|member| member.target.is_empty());
+    let rank =
+        |job: &TaskPlacement<'_>| (job.holders.iter().any(|(.., slot)| is_new(*slot)), job.task.partition);
     let mut order: Vec<((bool, i32), usize)> = jobs.iter().map(rank).zip(0..).collect();
     order.sort_unstable();
 
-    board.set_quota(jobs.len());
+    table.set_quota(jobs.len());
     for takes_copies in [false, true] {
         for (_, index) in &order {
             let Some(job) = jobs.get_mut(*index).filter(|job| job.processes.is_empty()) else { continue };
-            board.place_with_state(job, Role::Active, takes_copies);
+            table.place_with_state(job, Role::Active, takes_copies);
         }
     }
     for job in jobs.iter_mut().filter(|job| job.processes.is_empty()) {
-        board.place_anywhere(job, Role::Active);
+        table.place_anywhere(job, Role::Active);
     }
 
-    let copies = standby_replicas.min(board.processes.len().saturating_sub(1));
+    let copies = standby_replicas.min(table.processes.len().saturating_sub(1));
     let stateful = jobs.iter().filter(|job| job.has_state).count();
-    board.set_quota(jobs.len().saturating_add(stateful.saturating_mul(copies)));
+    table.set_quota(jobs.len().saturating_add(stateful.saturating_mul(copies)));
     for (_, index) in order.iter().rev() {
         let Some(job) = jobs.get_mut(*index).filter(|job| job.has_state) else { continue };
-        while job.processes.len() <= copies && board.place_with_state(job, Role::Standby, true) {}
+        while job.processes.len() <= copies && table.place_with_state(job, Role::Standby, true) {}
     }
     for job in jobs.iter_mut().rev().filter(|job| job.has_state) {
-        while job.processes.len() <= copies && board.place_anywhere(job, Role::Standby) {}
+        while job.processes.len() <= copies && table.place_anywhere(job, Role::Standby) {}
     }
-    board.seats.into_iter().map(|seat| seat.tasks).collect()
+    table.loads.into_iter().map(|slot| slot.tasks).collect()
 }
 
 /// A task that is being placed.
-struct Job<'a> {
+struct TaskPlacement<'a> {
     task: &'a Task,
     has_state: bool,
     /// The members that have its state, best candidate first.
@@ -65,15 +66,15 @@ enum Claim {
     Disk,
 }
 
-fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<Job<'a>> {
-    let job = |(task, has_state): &'a (Task, bool)| Job {
+fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<TaskPlacement<'a>> {
+    let job = |(task, has_state): &'a (Task, bool)| TaskPlacement {
         task,
         has_state: *has_state,
         holders: Vec::new(),
         processes: Vec::new(),
     };
-    let mut jobs: Vec<Job<'a>> = tasks.iter().map(job).collect();
-    for (seat, member) in members.iter().enumerate() {
+    let mut jobs: Vec<TaskPlacement<'a>> = tasks.iter().map(job).collect();
+    for (slot, member) in members.iter().enumerate() {
         let offsets = member.progress.as_ref().map(|progress| &progress.offsets);
         let held = member.target.iter().map(|(role, task)| match role {
             Role::Active => (Claim::Active, task),
@@ -84,7 +85,7 @@ fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<Job<'a>> {
         for (claim, task) in held.chain(on_disk) {
             let found = tasks.binary_search_by(|(known, _)| known.cmp(task)).ok();
             let Some(job) = found.and_then(|index| jobs.get_mut(index)) else { continue };
-            let holder = (claim, Reverse(offsets.and_then(|all| all.get(task)).copied().unwrap_or(0)), seat);
+            let holder = (claim, Reverse(offsets.and_then(|all| all.get(task)).copied().unwrap_or(0)), slot);
             job.holders.insert(job.holders.partition_point(|other| *other < holder), holder);
         }
     }
@@ -92,8 +93,8 @@ fn jobs<'a>(tasks: &'a [(Task, bool)], members: &[Candidate]) -> Vec<Job<'a>> {
 }
 
 /// The assignor's working state: the members and their tasks so far.
-struct Board {
-    seats: Vec<Seat>,
+struct AssignmentTable {
+    loads: Vec<MemberLoad>,
     processes: Vec<Process>,
     /// The base number of tasks per member.
     share: usize,
@@ -101,7 +102,7 @@ struct Board {
     spare: usize,
 }
 
-struct Seat {
+struct MemberLoad {
     process: usize,
     tasks: Tasks,
 }
@@ -112,64 +113,64 @@ struct Process {
     tasks: usize,
 }
 
-impl Board {
+impl AssignmentTable {
     fn new(members: &[Candidate]) -> Self {
         let mut ids: Vec<&str> = members.iter().map(|member| member.process_id.as_str()).collect();
         ids.sort_unstable();
         ids.dedup();
         let mut processes: Vec<Process> = ids.iter().map(|_| Process::default()).collect();
-        let mut seats = Vec::with_capacity(members.len());
+        let mut loads = Vec::with_capacity(members.len());
         for member in members {
             let process = ids.partition_point(|id| **id < *member.process_id);
             if let Some(process) = processes.get_mut(process) {
                 process.threads += 1;
             }
-            seats.push(Seat { process, tasks: Tasks::new() });
+            loads.push(MemberLoad { process, tasks: Tasks::new() });
         }
-        Self { seats, processes, share: 0, spare: 0 }
+        Self { loads, processes, share: 0, spare: 0 }
     }
 
     /// Sets the per-member quota for `total` tasks.
     fn set_quota(&mut self, total: usize) {
-        self.share = total.checked_div(self.seats.len()).unwrap_or(0);
-        let above = self.seats.iter().filter(|seat| seat.tasks.len() > self.share).count();
-        self.spare = total.checked_rem(self.seats.len()).unwrap_or(0).saturating_sub(above);
+        self.share = total.checked_div(self.loads.len()).unwrap_or(0);
+        let above = self.loads.iter().filter(|slot| slot.tasks.len() > self.share).count();
+        self.spare = total.checked_rem(self.loads.len()).unwrap_or(0).saturating_sub(above);
     }
 
     /// Assigns a task to the first member under quota that has its state. Standby and on-disk state count
     /// only with `takes_copies`.
-    fn place_with_state(&mut self, job: &mut Job<'_>, role: Role, takes_copies: bool) -> bool {
-        let fits = |seat: &Seat| {
-            let count = seat.tasks.len();
+    fn place_with_state(&mut self, job: &mut TaskPlacement<'_>, role: Role, takes_copies: bool) -> bool {
+        let fits = |slot: &MemberLoad| {
+            let count = slot.tasks.len();
             (count < self.share || (count == self.share && self.spare > 0))
-                && !job.processes.contains(&seat.process)
+                && !job.processes.contains(&slot.process)
         };
         let holders = job.holders.iter().filter(|(claim, ..)| takes_copies || *claim <= Claim::Active);
-        let seat = holders.map(|(.., seat)| *seat).find(|seat| self.seats.get(*seat).is_some_and(fits));
-        self.place(job, role, seat)
+        let slot = holders.map(|(.., slot)| *slot).find(|slot| self.loads.get(*slot).is_some_and(fits));
+        self.place(job, role, slot)
     }
 
     /// Assigns a task to the member with the fewest tasks. Ties go to the process with the fewest tasks per
     /// thread.
-    fn place_anywhere(&mut self, job: &mut Job<'_>, role: Role) -> bool {
-        let load = |seat: &Seat| {
-            let process = self.processes.get(seat.process);
-            (seat.tasks.len(), process.and_then(|process| (process.tasks << 10).checked_div(process.threads)))
+    fn place_anywhere(&mut self, job: &mut TaskPlacement<'_>, role: Role) -> bool {
+        let load = |slot: &MemberLoad| {
+            let process = self.processes.get(slot.process);
+            (slot.tasks.len(), process.and_then(|process| (process.tasks << 10).checked_div(process.threads)))
         };
-        let free = self.seats.iter().enumerate().filter(|(_, seat)| !job.processes.contains(&seat.process));
-        let seat = free.min_by_key(|(_, seat)| load(seat)).map(|(index, _)| index);
-        self.place(job, role, seat)
+        let free = self.loads.iter().enumerate().filter(|(_, slot)| !job.processes.contains(&slot.process));
+        let slot = free.min_by_key(|(_, slot)| load(slot)).map(|(index, _)| index);
+        self.place(job, role, slot)
     }
 
     /// Assigns a task to a member. Returns false if there is no such member.
-    fn place(&mut self, job: &mut Job<'_>, role: Role, seat: Option<usize>) -> bool {
-        let Some(seat) = seat.and_then(|index| self.seats.get_mut(index)) else { return false };
-        if seat.tasks.len() == self.share {
+    fn place(&mut self, job: &mut TaskPlacement<'_>, role: Role, slot: Option<usize>) -> bool {
+        let Some(slot) = slot.and_then(|index| self.loads.get_mut(index)) else { return false };
+        if slot.tasks.len() == self.share {
             self.spare = self.spare.saturating_sub(1);
         }
-        seat.tasks.insert((role, job.task.clone()));
-        job.processes.push(seat.process);
-        if let Some(process) = self.processes.get_mut(seat.process) {
+        slot.tasks.insert((role, job.task.clone()));
+        job.processes.push(slot.process);
+        if let Some(process) = self.processes.get_mut(slot.process) {
             process.tasks += 1;
         }
         true

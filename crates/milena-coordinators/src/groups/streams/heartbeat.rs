@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Group;
-use super::answer::Waiting;
 use super::layout::Layout;
 use super::requests::{Heartbeat, HeartbeatRequest, HeartbeatResponse};
+use super::response::PendingRequest;
 use super::state::Member;
 use crate::groups::Error;
 use crate::groups::classic::Context;
@@ -61,7 +61,7 @@ impl<R> Group<R> {
         let known = cx.topics.ok_or(Error::CoordinatorLoadInProgress)?;
         let is_in_time = cx.now_ms < self.creation_due_ms.saturating_add(PARTITIONS_WAIT_MS);
         let still_holds = |layout: &&Arc<Layout>| {
-            layout.topics_version == known.version || (is_in_time && layout.is_partly_made(&*known.topics))
+            layout.topics_version == known.version || (is_in_time && layout.is_partly_created(&*known.topics))
         };
         let layout = match self.layout.as_ref().filter(still_holds) {
             Some(layout) => layout.clone(),
@@ -78,7 +78,7 @@ impl<R> Group<R> {
         if let Some(instance_id) = instance_id
             && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
         {
-            // The same member id means that the member missed its first response or was told to rejoin.
+            // The same member id means that the member missed its first response or must rejoin.
             if member.current.epoch == AWAY || **holder == **member_id {
                 return Ok(());
             }
@@ -148,11 +148,11 @@ impl<R> Group<R> {
         if self.is_empty() && self.delayed_until_ms <= cx.now_ms {
             self.delayed_until_ms = cx.now_ms.saturating_add(i64::from(config.initial_delay_ms));
         }
-        self.bring_back_static_member(&request, &id, &mut records);
+        self.restore_static_member(&request, &id, &mut records);
         let last = self.state.members.get(&id).map(|member| &member.metadata);
         let metadata = request.metadata(last.unwrap_or(&MemberMetadata::default()));
         let is_new_endpoint = metadata.endpoint.as_ref() != last.and_then(|last| last.endpoint.as_ref());
-        let mut must_assign = last.is_none_or(|last| metadata.matters_beside(last));
+        let mut must_assign = last.is_none_or(|last| metadata.requires_epoch_bump(last));
         if last != Some(&metadata) {
             self.put(StreamsRecord::Member(id.clone(), Some(Box::new(metadata))), &mut records);
         }
@@ -162,8 +162,8 @@ impl<R> Group<R> {
         if request.shutdown {
             self.shutdown_by.get_or_insert_with(|| request.member_id.clone());
         }
-        let waiting = Waiting::new(&request, id.clone(), is_first, is_new_endpoint, token, cx.now_ms);
-        self.touch(&id, cx).report(request.offsets, request.end_offsets);
+        let waiting = PendingRequest::new(&request, id.clone(), is_first, is_new_endpoint, token, cx.now_ms);
+        self.renew_session(&id, cx).report(request.offsets, request.end_offsets);
         must_assign |= self.has_warmed_up(&id, cx);
         let epoch = GroupEpoch {
             epoch: self.state.epoch(),
@@ -172,15 +172,15 @@ impl<R> Group<R> {
             settings: config.assignor_settings(),
         };
         if must_assign || self.state.epoch.as_ref() != Some(&epoch) {
-            self.raise_epoch(epoch, &mut records, cx);
+            self.bump_epoch(epoch, &mut records, cx);
         }
         self.layout = Some(layout);
         self.assign(offsets, &mut records, cx);
-        self.answer_with_targets(waiting, records, cx);
+        self.respond_when_assigned(waiting, records, cx);
     }
 
     /// Restores the assignment of a static member that rejoins with its old or a new member id.
-    fn bring_back_static_member(
+    fn restore_static_member(
         &mut self,
         request: &HeartbeatRequest,
         id: &Arc<str>,
@@ -193,7 +193,7 @@ impl<R> Group<R> {
         let Some((last, member)) = away.filter(|(_, member)| member.current.epoch == AWAY) else { return };
         let (last, member, target) = (last.clone(), member.clone(), self.state.target(last));
         let current = CurrentTasks { epoch: JOINING, previous_epoch: JOINING, ..member.current };
-        self.forget_member(&last, records);
+        self.delete_member(&last, records);
         self.put(StreamsRecord::Member(id.clone(), Some(Box::new(member.metadata))), records);
         self.put(StreamsRecord::Target(id.clone(), Some((*target).clone())), records);
         self.put(StreamsRecord::Current(id.clone(), Some(current)), records);
@@ -213,7 +213,7 @@ impl<R> Group<R> {
             self.put(StreamsRecord::Current(id.clone(), Some(current)), &mut records);
             self.write(records, cx);
             // The member has a full session timeout to return.
-            self.touch(&id, cx);
+            self.renew_session(&id, cx);
             self.expect_revocation(&id, cx);
         } else {
             self.remove_members(&[(id, "left the group")], cx);
@@ -226,7 +226,7 @@ impl<R> Group<R> {
 impl MemberMetadata {
     /// Returns whether the change from `last` bumps the group epoch. A static member may restart on another
     /// host without a bump.
-    fn matters_beside(&self, last: &Self) -> bool {
+    fn requires_epoch_bump(&self, last: &Self) -> bool {
         match self.instance_id {
             None => self != last,
             Some(_) => {

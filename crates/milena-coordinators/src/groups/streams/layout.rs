@@ -24,12 +24,12 @@ pub(super) struct Layout {
     /// The partition count of each existing topic of the topology.
     pub(super) partitions: BTreeMap<String, i32>,
     /// The reason why tasks cannot be assigned, if any.
-    pub(super) trouble: Option<Status>,
+    pub(super) problem: Option<Status>,
     /// Internal topics to create, with their partition counts.
     pub(super) missing: Vec<InternalTopic>,
 }
 
-enum Trouble {
+enum LayoutError {
     /// A problem that topic changes can fix.
     Topics(StatusCode, String),
     /// The topology itself is invalid.
@@ -47,7 +47,7 @@ impl Layout {
     pub(super) fn new(topology: Arc<Topology>, known: &KnownTopics) -> Result<Self, Refusal> {
         let (partitions, hash) = look_up(&topology, &*known.topics);
         let status = |code, detail| Some(Status { code, detail });
-        let (trouble, missing) = match missing_internal_topics(&topology, &partitions) {
+        let (problem, missing) = match missing_internal_topics(&topology, &partitions) {
             Ok(missing) if missing.is_empty() => (None, missing),
             Ok(missing) => {
                 let names = summarize(missing.iter().map(|topic| topic.name.as_str()).collect());
@@ -59,20 +59,20 @@ impl Layout {
                     missing,
                 )
             }
-            Err(Trouble::Topics(code, detail)) => (status(code, detail), Vec::new()),
-            Err(Trouble::Topology(message)) => {
+            Err(LayoutError::Topics(code, detail)) => (status(code, detail), Vec::new()),
+            Err(LayoutError::Topology(message)) => {
                 return Err(Refusal::new(Error::StreamsInvalidTopology, message));
             }
         };
-        Ok(Self { topology, topics_version: known.version, hash, partitions, trouble, missing })
+        Ok(Self { topology, topics_version: known.version, hash, partitions, problem, missing })
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        self.trouble.is_none()
+        self.problem.is_none()
     }
 
     /// Returns whether a missing topic now exists with only some of its partitions.
-    pub(super) fn is_partly_made(&self, topics: &dyn Topics) -> bool {
+    pub(super) fn is_partly_created(&self, topics: &dyn Topics) -> bool {
         let is_short = |wanted: &InternalTopic| {
             topics.topic(&wanted.name).is_some_and(|found| found.partitions < wanted.partitions)
         };
@@ -124,14 +124,17 @@ fn look_up(topology: &Topology, topics: &dyn Topics) -> (Counts, i64) {
     (partitions, hash.cast_signed())
 }
 
-fn missing_internal_topics(topology: &Topology, existing: &Counts) -> Result<Vec<InternalTopic>, Trouble> {
+fn missing_internal_topics(
+    topology: &Topology,
+    existing: &Counts,
+) -> Result<Vec<InternalTopic>, LayoutError> {
     let parts = &topology.subtopologies;
     let sources = parts.iter().flat_map(|part| &part.source_topics);
     let absent: Vec<&str> =
         sources.filter(|name| !existing.contains_key(*name)).map(String::as_str).collect();
     if !absent.is_empty() {
         let detail = format!("Source topics {} are missing.", summarize(absent));
-        return Err(Trouble::Topics(StatusCode::MissingSourceTopics, detail));
+        return Err(LayoutError::Topics(StatusCode::MissingSourceTopics, detail));
     }
     let mut decided = repartition_counts(parts, existing)?;
     for part in parts {
@@ -143,7 +146,7 @@ fn missing_internal_topics(topology: &Topology, existing: &Counts) -> Result<Vec
     for part in parts {
         let counts = part.inputs().filter_map(|name| existing.get(name).or(decided.get(name)).copied());
         let Some(tasks) = counts.max() else {
-            return Err(Trouble::Topology(format!("No source topics found for subtopology {}", part.id)));
+            return Err(LayoutError::Topology(format!("No source topics found for subtopology {}", part.id)));
         };
         all_tasks = all_tasks.saturating_add(usize::try_from(tasks).unwrap_or(0));
         let repartitioned = part.repartition_sources.iter().map(|topic| (topic, decided.get(&topic.name)));
@@ -163,16 +166,16 @@ fn missing_internal_topics(topology: &Topology, existing: &Counts) -> Result<Vec
     }
     if all_tasks > MAX_TASKS {
         let message = format!("The topology has {all_tasks} tasks, but the limit is {MAX_TASKS}.");
-        return Err(Trouble::Topology(message));
+        return Err(LayoutError::Topology(message));
     }
     Ok(missing)
 }
 
 /// Returns the partition count of each repartition topic: the configured count, or else the maximum of its
 /// upstream topics.
-fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts, Trouble> {
+fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts, LayoutError> {
     let failed = |why: &str| {
-        Err(Trouble::Topology(format!(
+        Err(LayoutError::Topology(format!(
             "Failed to compute number of partitions for all repartition topics{why}"
         )))
     };
@@ -181,7 +184,7 @@ fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts
     for topic in read().filter(|topic| topic.partitions != 0) {
         if topic.partitions < 0 {
             let message = format!("Repartition topic {} must have at least 1 partition.", topic.name);
-            return Err(Trouble::Topology(message));
+            return Err(LayoutError::Topology(message));
         }
         counts.insert(topic.name.clone(), topic.partitions);
     }
@@ -220,9 +223,9 @@ fn copartition(
     group: &CopartitionGroup,
     existing: &Counts,
     decided: &mut Counts,
-) -> Result<(), Trouble> {
+) -> Result<(), LayoutError> {
     let unknown = || {
-        Trouble::Topology(format!(
+        LayoutError::Topology(format!(
             "A copartition group of subtopology {} has an invalid topic index.",
             part.id
         ))
@@ -263,8 +266,8 @@ fn copartition(
     Ok(())
 }
 
-fn badly_partitioned(detail: String) -> Trouble {
-    Trouble::Topics(StatusCode::IncorrectlyPartitionedTopics, detail)
+fn badly_partitioned(detail: String) -> LayoutError {
+    LayoutError::Topics(StatusCode::IncorrectlyPartitionedTopics, detail)
 }
 
 fn summarize(mut names: Vec<&str>) -> String {

@@ -65,7 +65,7 @@ impl<R> Group<R> {
     }
 
     /// Renews a member's session.
-    pub(super) fn touch(&mut self, id: &Arc<str>, cx: &Context<'_, R>) -> &mut Session {
+    pub(super) fn renew_session(&mut self, id: &Arc<str>, cx: &Context<'_, R>) -> &mut Session {
         let timeout_ms = cx.config.streams.of(&self.group_id).session_timeout_ms;
         let expires_ms = cx.now_ms.saturating_add(i64::from(timeout_ms));
         self.arm(expires_ms);
@@ -96,7 +96,7 @@ impl<R> Group<R> {
     pub(crate) fn loaded(&mut self, cx: &Context<'_, R>) {
         let members: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
         for id in members {
-            self.touch(&id, cx).is_loaded = true;
+            self.renew_session(&id, cx).is_loaded = true;
             self.expect_revocation(&id, cx);
         }
     }
@@ -107,7 +107,7 @@ impl<R> Group<R> {
         let due = deadlines.filter(|(_, (at_ms, _))| *at_ms <= cx.now_ms);
         let due: Vec<(Arc<str>, &'static str)> = due.map(|(id, (_, reason))| (id.clone(), reason)).collect();
         self.remove_members(&due, cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
         let sessions = self.sessions.values().map(|session| session.deadline().0);
         let waiting = self.waiting.iter().map(|waiting| waiting.deadline_ms);
         self.wake_at_ms = sessions.chain(waiting).min().unwrap_or(NEVER);
@@ -120,11 +120,11 @@ impl<R> Group<R> {
         }
         let mut records = Vec::new();
         for (id, reason) in members {
-            self.forget_member(id, &mut records);
+            self.delete_member(id, &mut records);
             let (group_id, member_id) = (self.group_id.to_string(), id.to_string());
             cx.out.events.push(Event::MemberRemoved { group_id, member_id, reason });
             if let Some(epoch) = self.state.epoch.clone() {
-                self.raise_epoch(epoch, &mut records, cx);
+                self.bump_epoch(epoch, &mut records, cx);
             }
         }
         if self.is_empty() {
@@ -135,11 +135,11 @@ impl<R> Group<R> {
             (self.description_due_ms, self.description_wait_ms) = (i64::MIN, 0);
         }
         self.write(records, cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 
     /// Removes a member and adds its tombstones to `records`.
-    pub(super) fn forget_member(&mut self, id: &Arc<str>, records: &mut Vec<Record>) {
+    pub(super) fn delete_member(&mut self, id: &Arc<str>, records: &mut Vec<Record>) {
         self.sessions.remove(id);
         self.put(StreamsRecord::Current(id.clone(), None), records);
         self.put(StreamsRecord::Target(id.clone(), None), records);

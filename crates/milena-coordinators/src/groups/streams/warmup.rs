@@ -94,9 +94,9 @@ fn cold_moves(
         return moves;
     }
     let (mut runners, mut ends) = (BTreeMap::new(), TaskOffsets::new());
-    for (seat, member) in members.iter().enumerate() {
+    for (slot, member) in members.iter().enumerate() {
         for (_, task) in member.running.iter().filter(|(role, _)| *role == Role::Active) {
-            runners.insert(task, (seat, member));
+            runners.insert(task, (slot, member));
         }
         for told in member.progress.iter().flat_map(|progress| [&progress.offsets, &progress.end_offsets]) {
             for task in told.keys() {

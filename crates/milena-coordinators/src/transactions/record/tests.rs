@@ -33,7 +33,7 @@ fn empty() -> Transaction {
 }
 
 #[test]
-fn what_is_written_is_what_kafka_writes() {
+fn encoding_matches_kafka() {
     let written = encode("id", Some(&ongoing())).unwrap();
     assert_eq!(written.key, bytes(KEY_OF_ID));
     assert_eq!(written.value.unwrap(), bytes(VERSION_1));
@@ -52,14 +52,14 @@ fn every_version_of_kafka_is_read() {
 }
 
 #[test]
-fn what_kafka_does_not_write_is_kept() {
+fn milena_tagged_fields_round_trip() {
     let transaction = Transaction { marker_epoch: 7, last_epoch: 2, next_id: 9, ..ongoing() };
     let written = encode("id", Some(&transaction)).unwrap().value.unwrap();
     assert_eq!(decode_value(&written).unwrap(), transaction);
 }
 
 #[test]
-fn every_cut_is_an_error() {
+fn truncated_values_are_rejected() {
     for whole in [VERSION_0, VERSION_1, EMPTY_VERSION_0, EMPTY_VERSION_1].map(bytes) {
         (0..whole.len()).for_each(|end| assert!(decode_value(&whole[..end]).is_err(), "{end}"));
     }

@@ -38,12 +38,12 @@ impl Server {
         effects.replies.pop().map(|(_, response)| response)
     }
 
-    fn tell_partitions(&mut self) -> Option<Response> {
-        let untold: Vec<_> = self.coordinator.markers().collect();
+    fn write_markers(&mut self) -> Option<Response> {
+        let unmarked: Vec<_> = self.coordinator.markers().collect();
         self.call(|coordinator, now_ms, effects| {
-            for one in untold {
+            for one in unmarked {
                 for (topic, partitions) in &one.partitions {
-                    coordinator.told(&one.id, one.marker, topic, partitions, now_ms, effects);
+                    coordinator.marker_written(&one.id, one.marker, topic, partitions, now_ms, effects);
                 }
             }
         })
@@ -52,13 +52,13 @@ impl Server {
     fn time_out(&mut self) {
         self.now_ms += i64::from(TIMEOUT_MS);
         self.call(|coordinator, now_ms, effects| coordinator.tick(now_ms, effects));
-        self.tell_partitions();
+        self.write_markers();
     }
 
     fn init(&mut self, producer: Option<Producer>) -> Response {
         let init = Init { id: ID.to_owned(), timeout_ms: Some(TIMEOUT_MS), producer, new_id: NEW_ID };
         let answer = self.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
-        answer.or_else(|| self.tell_partitions()).unwrap()
+        answer.or_else(|| self.write_markers()).unwrap()
     }
 
     fn add(&mut self, producer: Producer) -> Option<Response> {
@@ -89,7 +89,7 @@ fn next(producer: Producer) -> Producer {
 const RENEWED: Producer = Producer { id: NEW_ID, epoch: 0 };
 
 #[test]
-fn an_answer_that_died_with_its_coordinator_is_given_by_the_next_one() {
+fn init_retry_gets_same_response_after_failover() {
     for (epoch, given) in [(3, Producer { id: 7, epoch: 4 }), (LAST_EPOCH, RENEWED)] {
         let (mut server, producer) = Server::with(epoch);
         assert_eq!(server.init(Some(producer)), Ok(given));
@@ -105,7 +105,7 @@ fn an_answer_that_died_with_its_coordinator_is_given_by_the_next_one() {
 }
 
 #[test]
-fn a_producer_goes_on_after_its_transaction_has_timed_out() {
+fn producer_recovers_after_transaction_timeout() {
     for (epoch, given) in [(3, Producer { id: 7, epoch: 4 }), (LAST_EPOCH, RENEWED)] {
         let (mut server, producer) = Server::with(epoch);
         server.add(producer).unwrap().unwrap();
@@ -117,7 +117,7 @@ fn a_producer_goes_on_after_its_transaction_has_timed_out() {
 }
 
 #[test]
-fn a_producer_that_aborts_what_has_timed_out_is_given_its_next_epoch() {
+fn abort_after_timeout_returns_next_epoch() {
     for (epoch, given) in [(3, Producer { id: 7, epoch: 4 }), (LAST_EPOCH, RENEWED)] {
         let (mut server, producer) = Server::with(epoch);
         server.add(producer).unwrap().unwrap();
@@ -130,16 +130,16 @@ fn a_producer_that_aborts_what_has_timed_out_is_given_its_next_epoch() {
 }
 
 #[test]
-fn the_transaction_after_the_last_epoch_waits_for_partitions_to_hear_of_the_one_before() {
+fn new_producer_id_waits_for_previous_markers() {
     let (mut server, producer) = Server::with(LAST_EPOCH);
     server.add(producer).unwrap().unwrap();
     assert_eq!(server.end(producer, true), Ok(RENEWED));
     assert_eq!(server.add(RENEWED), None);
-    assert_eq!(server.tell_partitions(), Some(Ok(RENEWED)));
+    assert_eq!(server.write_markers(), Some(Ok(RENEWED)));
 }
 
 #[test]
-fn a_request_that_comes_late_ends_no_transaction() {
+fn delayed_init_does_not_abort_open_transaction() {
     let (mut server, producer) = Server::with(3);
     let given = server.init(Some(producer)).unwrap();
     assert_eq!(given, next(producer));
@@ -153,12 +153,12 @@ impl Server {
         let (id, timeout_ms) = (ID.to_owned(), Some(TIMEOUT_MS));
         let adopt = Adopt { id, producer, last_epoch: None, timeout_ms, is_committed: None, replaces };
         let answer = self.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
-        answer.or_else(|| self.tell_partitions()).unwrap()
+        answer.or_else(|| self.write_markers()).unwrap()
     }
 }
 
 #[test]
-fn a_producer_of_the_source_fences_the_last_one_and_its_transaction() {
+fn adopted_producer_fences_previous_producer() {
     let (mut server, last) = Server::with(3);
     server.add(last).unwrap().unwrap();
     let theirs = next(next(last));
@@ -197,13 +197,13 @@ fn a_pause_drains_earlier_commits_and_holds_back_later_ones() {
     assert_eq!(server.coordinator.slow_commit(1).as_deref(), Some(ID));
     pause(&mut server, 1);
     assert!(!server.coordinator.is_paused(1), "the earlier commit lacks its marker");
-    server.tell_partitions();
+    server.write_markers();
     assert!(server.coordinator.is_paused(1));
 
     server.add(producer);
     let producer = server.end(producer, false).unwrap();
     assert_eq!(server.coordinator.markers().count(), 1, "aborts continue");
-    server.tell_partitions();
+    server.write_markers();
     server.add(producer);
     server.end(producer, true).unwrap();
     assert_eq!(server.coordinator.markers().count(), 0);
@@ -212,7 +212,7 @@ fn a_pause_drains_earlier_commits_and_holds_back_later_ones() {
     assert!(server.coordinator.resume_commits(1, &mut effects));
     assert_eq!(effects.events, [crate::transactions::Event::MarkersDue]);
     assert_eq!(server.coordinator.markers().count(), 1);
-    server.tell_partitions();
+    server.write_markers();
 
     pause(&mut server, 3);
     assert_eq!(server.coordinator.next_deadline(), 10);
@@ -237,6 +237,6 @@ fn commit_in_doubt_survives_a_reload_a_timeout_and_a_successor() {
     let init = Init { id: ID.to_owned(), timeout_ms: Some(TIMEOUT_MS), producer: None, new_id: NEW_ID };
     server.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
     assert!(server.coordinator.markers().next().unwrap().marker.is_commit);
-    assert_eq!(server.tell_partitions(), Some(Ok(next(producer))));
+    assert_eq!(server.write_markers(), Some(Ok(next(producer))));
     assert!(!server.coordinator.describe(ID).unwrap().is_in_doubt);
 }

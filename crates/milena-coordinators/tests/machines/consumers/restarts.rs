@@ -25,7 +25,7 @@ impl Deployment {
             let mut sim = Sim::new(with_grace(grace_ms));
             sim.clients.clear();
             sim.topics.0.insert("a".to_owned(), 8);
-            sim.show_topics();
+            sim.publish_topics();
             let mut pods = Self { sim, is_classic, running: Vec::new() };
             (0..PODS).for_each(|_| _ = pods.start(None));
             pods.run(grace_ms + 10_000);
@@ -104,7 +104,7 @@ impl Deployment {
 }
 
 #[test]
-fn each_new_pod_gets_what_an_old_one_had_and_no_other_notices() {
+fn replacement_pod_inherits_partitions_without_rebalance() {
     for (surge, moves) in [(true, false), (false, false), (true, true), (false, true)] {
         for mut pods in Deployment::of_each_protocol(GRACE_MS) {
             for old in 0..PODS {
@@ -126,7 +126,7 @@ fn each_new_pod_gets_what_an_old_one_had_and_no_other_notices() {
 }
 
 #[test]
-fn others_take_over_what_is_orphaned_for_longer_also_after_a_move() {
+fn vacancy_is_reassigned_after_grace_period() {
     for moves in [false, true] {
         for mut pods in Deployment::of_each_protocol(GRACE_MS) {
             pods.stop(0, true);
@@ -142,7 +142,7 @@ fn others_take_over_what_is_orphaned_for_longer_also_after_a_move() {
 }
 
 #[test]
-fn a_pod_that_takes_nobodys_place_gets_a_share_after_the_grace_also_after_a_move() {
+fn spare_gets_partitions_after_grace_period() {
     for moves in [false, true] {
         for mut pods in Deployment::of_each_protocol(GRACE_MS) {
             pods.start(None);
@@ -159,7 +159,7 @@ fn a_pod_that_takes_nobodys_place_gets_a_share_after_the_grace_also_after_a_move
 }
 
 #[test]
-fn without_a_grace_nobody_waits() {
+fn zero_grace_rebalances_immediately() {
     for mut pods in Deployment::of_each_protocol(0) {
         pods.stop(0, true);
         pods.run(4_000);
@@ -168,7 +168,7 @@ fn without_a_grace_nobody_waits() {
 }
 
 #[test]
-fn a_pod_that_is_killed_is_succeeded_when_its_session_ends() {
+fn killed_pod_is_replaced_after_session_timeout() {
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         let had = pods.stop(1, false);
         let new = pods.start(None);
@@ -180,7 +180,7 @@ fn a_pod_that_is_killed_is_succeeded_when_its_session_ends() {
 }
 
 #[test]
-fn a_static_member_has_the_grace_beyond_its_session_and_may_change_its_name() {
+fn static_member_grace_outlasts_session_and_allows_new_instance_id() {
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         let had = pods.stop(0, true);
         for instance in ["first", "first", "second"] {
@@ -209,7 +209,7 @@ fn pods_that_cannot_be_successors_do_not_wait() {
 }
 
 #[test]
-fn a_spare_that_leaves_disturbs_nobody() {
+fn leaving_spare_causes_no_rebalance() {
     for mut pods in Deployment::of_each_protocol(GRACE_MS) {
         let spare = pods.start(None);
         pods.run_undisturbed(3_000);
@@ -219,7 +219,7 @@ fn a_spare_that_leaves_disturbs_nobody() {
 }
 
 #[test]
-fn a_spare_that_leaves_while_the_assignor_gives_it_a_share_takes_none_along() {
+fn spare_leaving_during_assignment_orphans_no_partitions() {
     let [_, mut pods] = Deployment::of_each_protocol(GRACE_MS);
     let spare = pods.start(None);
     pods.run(GRACE_MS - 1_000);
@@ -231,7 +231,7 @@ fn a_spare_that_leaves_while_the_assignor_gives_it_a_share_takes_none_along() {
 }
 
 #[test]
-fn a_vacancy_is_shared_out_when_the_group_changes_its_protocol() {
+fn vacancy_is_reassigned_on_protocol_migration() {
     let [mut pods, _] = Deployment::of_each_protocol(GRACE_MS);
     pods.stop(0, true);
     let of_classic = pods.start(Some("static"));
@@ -307,7 +307,7 @@ proptest! {
             (0..CLIENTS).for_each(|client| sim.restart(client, false, classic));
         }
         for ops in rounds {
-            sim.calm_down();
+            sim.run_until_stable();
             for op in ops {
                 sim.apply(match (op, all_classic) {
                     (Op::Restart { client, in_order, .. }, Some(classic)) => Op::Restart { client, in_order, classic },
@@ -317,6 +317,6 @@ proptest! {
                 });
             }
         }
-        sim.calm_down();
+        sim.run_until_stable();
     }
 }

@@ -94,7 +94,7 @@ impl<R> World<R> {
 
     /// Fails a write after appending `writes_kept` earlier ones, and reloads the coordinator.
     pub fn refuse_write(&mut self, writes_kept: usize) {
-        self.load_anew(writes_kept, Error::CoordinatorNotAvailable);
+        self.reload(writes_kept, Error::CoordinatorNotAvailable);
     }
 
     /// Commits all pending writes.
@@ -116,10 +116,10 @@ impl<R> World<R> {
     /// Moves the coordinator: pending requests fail, the first `writes_kept` pending writes reach the log,
     /// and a new coordinator loads the log.
     pub fn move_coordinator(&mut self, writes_kept: usize) {
-        self.load_anew(writes_kept, Error::NotCoordinator);
+        self.reload(writes_kept, Error::NotCoordinator);
     }
 
-    fn load_anew(&mut self, writes_kept: usize, error: Error) {
+    fn reload(&mut self, writes_kept: usize, error: Error) {
         for write in std::mem::take(&mut self.writes).into_iter().take(writes_kept) {
             self.append(write.records, write.transaction);
         }

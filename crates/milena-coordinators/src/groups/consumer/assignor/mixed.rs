@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use uuid::Uuid;
 
-use super::board::Board;
+use super::table::AssignmentTable;
 use super::{AssignorGroup, Topic};
 use crate::groups::log::Partitions;
 
@@ -23,21 +23,21 @@ struct Subscribed {
 
 pub(super) fn assign(group: &AssignorGroup) -> Vec<Partitions> {
     let topics = topics(group);
-    let mut board = Board::new(topics.iter().map(|topic| topic.topic), group.members.len());
-    board.keep_targets(&group.members, |member, topic_id| {
+    let mut table = AssignmentTable::new(topics.iter().map(|topic| topic.topic), group.members.len());
+    table.keep_targets(&group.members, |member, topic_id| {
         group.topics_of(member).binary_search_by_key(&topic_id, |topic| topic.id).is_ok()
     });
     for topic in &topics {
-        fill(&mut board, topic);
+        fill(&mut table, topic);
     }
     for _ in 0..MAX_ROUNDS {
         let moved =
-            topics.iter().map(|topic| balance(&mut board, topic)).fold(false, |any, moved| any | moved);
+            topics.iter().map(|topic| balance(&mut table, topic)).fold(false, |any, moved| any | moved);
         if !moved {
             break;
         }
     }
-    board.into_targets()
+    table.into_targets()
 }
 
 /// Returns the topics with the most partitions per subscriber first, because they leave the least choice.
@@ -58,41 +58,42 @@ fn topics(group: &AssignorGroup) -> Vec<Subscribed> {
 }
 
 /// Gives a topic's unassigned partitions to the least-loaded subscribers.
-fn fill(board: &mut Board, topic: &Subscribed) {
+fn fill(table: &mut AssignmentTable, topic: &Subscribed) {
     let free: Vec<usize> =
-        board.slots_of(topic.topic.id).filter(|slot| board.owner(*slot).is_none()).collect();
+        table.slots_of(topic.topic.id).filter(|slot| table.owner(*slot).is_none()).collect();
     if free.is_empty() {
         return;
     }
     let mut least: BinaryHeap<Reverse<(usize, usize)>> =
-        topic.subscribers.iter().map(|member| Reverse((board.load(*member), *member))).collect();
+        topic.subscribers.iter().map(|member| Reverse((table.load(*member), *member))).collect();
     for slot in free {
         let Some(Reverse((load, member))) = least.pop() else { return };
-        board.give(slot, Some(member));
+        table.give(slot, Some(member));
         least.push(Reverse((load + 1, member)));
     }
 }
 
 /// Moves a topic's partitions from the most-loaded to the least-loaded subscribers. Returns whether any
 /// moved.
-fn balance(board: &mut Board, topic: &Subscribed) -> bool {
-    let slots = board.slots_of(topic.topic.id);
-    let most = slots.clone().filter_map(|slot| board.owner(slot)).map(|owner| board.load(owner)).max();
-    let least = topic.subscribers.iter().map(|member| board.load(*member)).min();
+fn balance(table: &mut AssignmentTable, topic: &Subscribed) -> bool {
+    let slots = table.slots_of(topic.topic.id);
+    let most = slots.clone().filter_map(|slot| table.owner(slot)).map(|owner| table.load(owner)).max();
+    let least = topic.subscribers.iter().map(|member| table.load(*member)).min();
     if !matches!((most, least), (Some(most), Some(least)) if most > least + 1) {
         return false;
     }
     let mut owned = BTreeMap::<usize, Vec<usize>>::new();
     for slot in slots {
-        if let Some(owner) = board.owner(slot) {
+        if let Some(owner) = table.owner(slot) {
             owned.entry(owner).or_default().push(slot);
         }
     }
-    let by_load = |board: &Board, members: &mut dyn Iterator<Item = usize>| -> BTreeSet<(usize, usize)> {
-        members.map(|member| (board.load(member), member)).collect()
-    };
-    let mut owners = by_load(board, &mut owned.keys().copied());
-    let mut subscribers = by_load(board, &mut topic.subscribers.iter().copied());
+    let by_load =
+        |table: &AssignmentTable, members: &mut dyn Iterator<Item = usize>| -> BTreeSet<(usize, usize)> {
+            members.map(|member| (table.load(member), member)).collect()
+        };
+    let mut owners = by_load(table, &mut owned.keys().copied());
+    let mut subscribers = by_load(table, &mut topic.subscribers.iter().copied());
     let mut moved = false;
     while let (Some(from), Some(to)) = (owners.last().copied(), subscribers.first().copied()) {
         if from.0 <= to.0 + 1 {
@@ -102,7 +103,7 @@ fn balance(board: &mut Board, topic: &Subscribed) -> bool {
         let slots = owned.entry(from.1).or_default();
         let Some(slot) = slots.pop() else { continue };
         let is_last = slots.is_empty();
-        board.give(slot, Some(to.1));
+        table.give(slot, Some(to.1));
         owned.entry(to.1).or_default().push(slot);
         subscribers.remove(&from);
         subscribers.remove(&to);

@@ -75,7 +75,7 @@ fn moves(before: &BTreeMap<(Uuid, i32), usize>, after: &BTreeMap<(Uuid, i32), us
 }
 
 #[test]
-fn range_gives_neighbours_and_the_same_numbers_of_each_topic() {
+fn range_assigns_contiguous_copartitioned_ranges() {
     let group = group(&[5, 2], &vec![[0, 1].into(); 2]);
     let targets = Assignor::Range.assign(&group);
     assert_eq!(targets[0], [(id(0), [0, 1, 2].into()), (id(1), [0].into())].into());
@@ -83,7 +83,7 @@ fn range_gives_neighbours_and_the_same_numbers_of_each_topic() {
 }
 
 #[test]
-fn range_gives_a_static_member_the_same_under_another_id() {
+fn range_keeps_static_member_partitions_under_new_id() {
     let mut group = group(&[4], &vec![[0].into(); 2]);
     group.members[1].instance_id = Some("first".to_owned());
     let before = Assignor::Range.assign(&group)[1].clone();
@@ -93,7 +93,7 @@ fn range_gives_a_static_member_the_same_under_another_id() {
 }
 
 #[test]
-fn five_hundred_members_keep_nearly_all_of_five_thousand_partitions_when_one_more_comes() {
+fn uniform_moves_few_partitions_when_member_joins_large_group() {
     for (topics, assignor) in [(vec![5_000], Assignor::Uniform), (vec![1; 5_000], Assignor::Uniform)] {
         let all: BTreeSet<usize> = (0..topics.len()).collect();
         let mut smaller = group(&topics, &vec![all.clone(); 500]);
@@ -117,7 +117,7 @@ fn subscriptions() -> impl Strategy<Value = (Vec<i32>, Vec<BTreeSet<usize>>)> {
 
 proptest! {
     #[test]
-    fn every_wanted_partition_has_one_owner((topics, members) in subscriptions()) {
+    fn every_subscribed_partition_has_one_owner((topics, members) in subscriptions()) {
         let group = group(&topics, &members);
         for assignor in Assignor::ALL {
             owners(&group, &assignor.assign(&group));
@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn uniform_leaves_no_move_that_would_help((topics, members) in subscriptions()) {
+    fn uniform_is_balanced_with_mixed_subscriptions((topics, members) in subscriptions()) {
         let mut group = group(&topics, &members);
         let targets = Assignor::Uniform.assign(&group);
         let loads = loads(&targets);

@@ -69,7 +69,7 @@ fn next(before: &str, target: &str, others: &str, owned: Option<&str>, changed: 
 }
 
 #[test]
-fn a_member_goes_towards_its_target() {
+fn member_reconciles_toward_target() {
     for (before, target, others, owned, expected) in [
         // A stable member in the target epoch does not change.
         ("stable 11 1,2 -", "1,2", "-", None, "same"),
@@ -107,7 +107,7 @@ fn a_member_goes_towards_its_target() {
 }
 
 #[test]
-fn what_a_member_no_longer_subscribes_to_goes_at_once() {
+fn unsubscribed_topics_are_revoked_immediately() {
     for (before, target, owned, expected) in [
         ("stable 11 1,2 -", "1,2", None, "unrevoked 11 - 1,2"),
         ("stable 11 1,2 -", "1,2", Some("-"), "stable 11 - -"),
@@ -121,7 +121,7 @@ fn what_a_member_no_longer_subscribes_to_goes_at_once() {
 }
 
 #[test]
-fn a_partition_keeps_the_epoch_that_it_came_in() {
+fn partition_keeps_its_assignment_epoch() {
     let (before, target) = (member("stable 10 1 -"), partitions("1,2"));
     let step = Step {
         target_epoch: 11,

@@ -129,7 +129,7 @@ fn reads_and_writes_what_kafka_writes() {
 }
 
 #[test]
-fn partitions_without_epochs_are_of_their_members_epoch() {
+fn missing_assignment_epochs_default_to_member_epoch() {
     let value = hex("0000000000070000000600020102030405060708090a0b0c0d0e0f10030000000000000002000100");
     let record = Record::decode(&hex("0008000367727000026d31"), Some(&value)).unwrap();
     let current = CurrentAssignment {

@@ -19,9 +19,9 @@ fn tasks(parts: &[(i32, bool)]) -> Vec<(Task, bool)> {
 
 /// Builds members from their process ids and previous targets.
 fn members(processes: &[u8], last: &[Tasks]) -> Vec<Candidate> {
-    let member = |(seat, process): (usize, &u8)| Candidate {
+    let member = |(slot, process): (usize, &u8)| Candidate {
         process_id: process.to_string(),
-        target: Arc::new(last.get(seat).cloned().unwrap_or_default()),
+        target: Arc::new(last.get(slot).cloned().unwrap_or_default()),
         ..Candidate::default()
     };
     processes.iter().enumerate().map(member).collect()
@@ -46,8 +46,8 @@ fn each_member_gets_some_of_each_subtopology() {
 fn the_tasks_of_a_member_that_is_gone_go_to_their_standbys() {
     let tasks = tasks(&[(3, true)]);
     let last = assign(&tasks, &members(&[0, 1, 2], &[]), 1);
-    for (seat, target) in assign(&tasks, &members(&[0, 1], &last), 1).iter().enumerate() {
-        let had: BTreeSet<Task> = last[seat].iter().map(|(_, task)| task.clone()).collect();
+    for (slot, target) in assign(&tasks, &members(&[0, 1], &last), 1).iter().enumerate() {
+        let had: BTreeSet<Task> = last[slot].iter().map(|(_, task)| task.clone()).collect();
         assert!(active(target).is_subset(&had), "{target:?} after {last:?}");
     }
 }
@@ -77,7 +77,7 @@ fn an_instance_that_comes_back_gets_the_tasks_that_it_has_on_its_disk() {
 
 proptest! {
     #[test]
-    fn targets_are_whole_even_and_sticky(
+    fn targets_are_complete_balanced_and_sticky(
         parts in prop::collection::vec((1..9, any::<bool>()), 0..4),
         processes in prop::collection::vec(0..4_u8, 2..8),
         standbys in 0..3_usize,

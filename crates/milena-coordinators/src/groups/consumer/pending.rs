@@ -15,33 +15,33 @@ use crate::groups::log::{ConsumerRecord, HeldPartitions, MemberState, Partitions
 pub(super) const MAX_WAIT_MS: i64 = 1_000;
 
 /// The shortened heartbeat interval for a member that waits for partitions.
-const SOON_MS: i32 = 500;
+const SHORT_HEARTBEAT_INTERVAL_MS: i32 = 500;
 
 /// An accepted request, with the data needed to build its response.
 #[derive(Debug)]
-pub(super) struct Waiting<R> {
+pub(super) struct PendingRequest<R> {
     pub(super) id: Arc<str>,
     /// The partitions that the member reports as owned.
     pub(super) owned: Option<Partitions>,
     /// Whether this request changed the subscription.
     pub(super) subscription_changed: bool,
-    pub(super) answer: Answer,
+    pub(super) answer: ResponseKind,
     pub(super) token: R,
 }
 
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum ResponseKind {
     /// ConsumerGroupHeartbeat. The assignment is omitted if it equals `known`.
     Heartbeat { known: Option<HeldPartitions> },
     /// JoinGroup.
     Join,
 }
 
-impl<R> Waiting<R> {
+impl<R> PendingRequest<R> {
     pub(super) fn failed(self, error: Error) -> (R, Response) {
         let response = match self.answer {
-            Answer::Heartbeat { .. } => Response::ConsumerHeartbeat(Err(error.into())),
-            Answer::Join => Response::Join(JoinResponse::failed(error, self.id.to_string())),
+            ResponseKind::Heartbeat { .. } => Response::ConsumerHeartbeat(Err(error.into())),
+            ResponseKind::Join => Response::Join(JoinResponse::failed(error, self.id.to_string())),
         };
         (self.token, response)
     }
@@ -49,9 +49,9 @@ impl<R> Waiting<R> {
 
 impl<R> Group<R> {
     /// Responds now, or parks the request until the target assignment catches up with the group epoch.
-    pub(super) fn answer_with_targets(
+    pub(super) fn respond_when_assigned(
         &mut self,
-        waiting: Waiting<R>,
+        waiting: PendingRequest<R>,
         records: Vec<ConsumerRecord>,
         cx: &mut Context<'_, R>,
     ) {
@@ -62,7 +62,7 @@ impl<R> Group<R> {
             self.arm(deadline_ms);
             self.waiting.push((deadline_ms, waiting));
         } else {
-            self.answer(waiting, records, cx);
+            self.respond(waiting, records, cx);
         }
     }
 
@@ -73,25 +73,30 @@ impl<R> Group<R> {
     }
 
     /// Responds to pending requests that are ready or have timed out.
-    pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn respond_to_pending(&mut self, cx: &mut Context<'_, R>) {
         for (deadline_ms, waiting) in std::mem::take(&mut self.waiting) {
             if deadline_ms > cx.now_ms && self.must_wait(&waiting.id) {
                 self.waiting.push((deadline_ms, waiting));
             } else {
-                self.answer(waiting, Vec::new(), cx);
+                self.respond(waiting, Vec::new(), cx);
             }
         }
     }
 
-    fn answer(&mut self, waiting: Waiting<R>, mut records: Vec<ConsumerRecord>, cx: &mut Context<'_, R>) {
-        let Waiting { id, owned, subscription_changed, answer, token } = waiting;
+    fn respond(
+        &mut self,
+        waiting: PendingRequest<R>,
+        mut records: Vec<ConsumerRecord>,
+        cx: &mut Context<'_, R>,
+    ) {
+        let PendingRequest { id, owned, subscription_changed, answer, token } = waiting;
         let step = self.reconcile(&id, owned.as_ref(), subscription_changed, &mut records, cx);
         self.write(records, cx);
         let response = match answer {
-            Answer::Heartbeat { known } => Response::ConsumerHeartbeat(
-                step.and_then(|()| self.told(&id, known.as_ref(), owned.as_ref(), cx)),
+            ResponseKind::Heartbeat { known } => Response::ConsumerHeartbeat(
+                step.and_then(|()| self.heartbeat_response(&id, known.as_ref(), owned.as_ref(), cx)),
             ),
-            Answer::Join => Response::Join(match step {
+            ResponseKind::Join => Response::Join(match step {
                 Ok(()) => self.joined(&id, cx),
                 Err(refusal) => JoinResponse::failed(refusal.error, id.to_string()),
             }),
@@ -99,7 +104,7 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, response);
     }
 
-    fn told(
+    fn heartbeat_response(
         &mut self,
         id: &Arc<str>,
         known: Option<&HeldPartitions>,
@@ -112,15 +117,18 @@ impl<R> Group<R> {
         let mut interval_ms = usual_ms;
         if member.current.state == MemberState::UnreleasedPartitions || self.is_spare(id) {
             // Other members are about to release its partitions.
-            interval_ms = interval_ms.min(SOON_MS);
+            interval_ms = interval_ms.min(SHORT_HEARTBEAT_INTERVAL_MS);
         }
         if self.assigning.is_none() && self.state.epoch() > self.state.target_epoch() {
             // Have the member return as soon as the next assignment is due.
-            let left_ms = self.share_out_due_ms(cx).saturating_sub(cx.now_ms).max(i64::from(SOON_MS));
+            let left_ms = self
+                .assignment_due_ms(cx)
+                .saturating_sub(cx.now_ms)
+                .max(i64::from(SHORT_HEARTBEAT_INTERVAL_MS));
             interval_ms = interval_ms.min(i32::try_from(left_ms).unwrap_or(i32::MAX));
         }
-        let is_news = known.map_or(!assigned.is_empty(), |known| known != assigned);
-        if is_news {
+        let has_changed = known.map_or(!assigned.is_empty(), |known| known != assigned);
+        if has_changed {
             // The member sends a heartbeat on its own after applying this assignment. If it got the next one
             // before that, its report for this one would be mistaken for a revocation of partitions that it
             // is only about to take.
@@ -128,7 +136,7 @@ impl<R> Group<R> {
         }
         // librdkafka waits only one interval for a response, then sends the next heartbeat as if nothing had
         // been lost.
-        if self.hurried.remove(id) && is_news {
+        if self.shortened_interval.remove(id) && has_changed {
             self.unconfirmed.insert(id.clone());
         }
         if self.unconfirmed.contains(id) && owned == Some(&indexes(assigned)) {
@@ -136,7 +144,7 @@ impl<R> Group<R> {
         }
         let may_have_missed_it = self.unconfirmed.contains(id);
         if interval_ms < usual_ms {
-            self.hurried.insert(id.clone());
+            self.shortened_interval.insert(id.clone());
         }
         Ok(Heartbeat {
             member_id: id.to_string(),
@@ -190,5 +198,5 @@ fn is_subscribed<R>(
     cx: &Context<'_, R>,
 ) -> bool {
     let name = cx.topics.and_then(|known| known.topics.name(topic_id));
-    name.is_some_and(|name| state.wants(subscription, &name))
+    name.is_some_and(|name| state.subscribes_to(subscription, &name))
 }

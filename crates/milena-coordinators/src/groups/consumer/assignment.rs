@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::assignor::{AssignorGroup, AssignorMember};
-use super::topic_regex::{Viewer, Wanted};
+use super::topic_regex::{RegexQuery, Viewer};
 use super::work::{Assigned, Assigning, Resolved, Resolving, Work};
 use super::{Group, Topic};
 use crate::groups::classic::Context;
@@ -15,7 +15,7 @@ const MIN_RESOLVE_INTERVAL_MS: i64 = 10_000;
 
 /// The resolution state of a regular expression.
 #[derive(Debug)]
-pub(super) struct Lookup {
+pub(super) struct RegexLookup {
     viewer: Option<Arc<dyn Viewer>>,
     /// The topic metadata version and the time of the last resolution.
     last: Option<(u64, i64)>,
@@ -36,38 +36,38 @@ impl<R> Group<R> {
         let wants = metadata.subscription.clone();
         if !is_same {
             self.put(ConsumerRecord::Member(id.clone(), Some(metadata)), records);
-            self.forget_unwanted_regexes(records);
+            self.remove_unused_regexes(records);
         }
         // An unresolved regular expression bumps the epoch later, when it is resolved.
         let is_resolved = wants.regex.as_ref().is_none_or(|regex| self.state.is_resolved(regex));
-        let must_share_out = self.state.epoch() == 0
+        let must_assign = self.state.epoch() == 0
             || wants.topics != wanted.topics
             || (wants.regex != wanted.regex && is_resolved);
-        self.raise_epoch(must_share_out, records, cx);
+        self.bump_epoch(must_assign, records, cx);
         wants != wanted
     }
 
     /// Sets the authorization filter for a member's regular expression. The ACLs of the latest heartbeat's
     /// sender apply.
-    pub(super) fn look_as(&mut self, id: &str, viewer: Option<Arc<dyn Viewer>>) {
+    pub(super) fn set_topic_viewer(&mut self, id: &str, viewer: Option<Arc<dyn Viewer>>) {
         let Some(member) = self.state.members.get(id) else { return };
         let Some(regex) = member.metadata.subscription.regex.as_deref() else { return };
         match self.lookups.get_mut(regex) {
             Some(lookup) => lookup.viewer = viewer,
-            None => _ = self.lookups.insert(regex.into(), Lookup { viewer, last: None }),
+            None => _ = self.lookups.insert(regex.into(), RegexLookup { viewer, last: None }),
         }
     }
 
-    pub(super) fn forget_unwanted_regexes(&mut self, records: &mut Vec<ConsumerRecord>) {
-        let wanted = self.state.wanted_regexes();
+    pub(super) fn remove_unused_regexes(&mut self, records: &mut Vec<ConsumerRecord>) {
+        let wanted = self.state.subscribed_regexes();
         self.lookups.retain(|regex, _| wanted.contains(&**regex));
-        for regex in self.state.unwanted_regexes() {
+        for regex in self.state.unused_regexes() {
             self.put(ConsumerRecord::Regex(regex, None), records);
         }
     }
 
     /// Bumps the group epoch if `must` is set or the subscribed topics have changed.
-    pub(super) fn raise_epoch(
+    pub(super) fn bump_epoch(
         &mut self,
         must: bool,
         records: &mut Vec<ConsumerRecord>,
@@ -107,19 +107,19 @@ impl<R> Group<R> {
                 group_id: self.group_id.clone(),
                 regexes,
                 known: known.clone(),
-                timestamp_ms: cx.time_of_day_ms(),
+                timestamp_ms: cx.wall_clock_ms(),
             });
             self.resolving = Some(resolving.clone());
             cx.out.events.push(Event::Work(Work::Resolve(resolving)));
         }
-        self.share_out(cx);
+        self.start_assignment(cx);
     }
 
     /// Starts the assignor if the target assignment is outdated and the assignment interval has passed.
-    pub(super) fn share_out(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn start_assignment(&mut self, cx: &mut Context<'_, R>) {
         let Some(known) = cx.topics else { return };
         if self.assigning.is_none() && !self.is_empty() && self.state.epoch() > self.state.target_epoch() {
-            let due_ms = self.share_out_due_ms(cx);
+            let due_ms = self.assignment_due_ms(cx);
             if due_ms > cx.now_ms {
                 return self.arm(due_ms);
             }
@@ -135,14 +135,14 @@ impl<R> Group<R> {
     }
 
     /// Returns the earliest time for the next assignment.
-    pub(super) fn share_out_due_ms(&self, cx: &Context<'_, R>) -> i64 {
+    pub(super) fn assignment_due_ms(&self, cx: &Context<'_, R>) -> i64 {
         let interval_ms = cx.config.timeouts(&self.group_id).assignment_interval_ms;
         self.assigned_at_ms.map_or(i64::MIN, |at_ms| at_ms.saturating_add(i64::from(interval_ms)))
     }
 
     /// Returns the regular expressions that need to be resolved.
-    fn due_regexes(&self, cx: &Context<'_, R>) -> Vec<Wanted> {
-        let is_due = |(regex, lookup): &(&Arc<str>, &Lookup)| {
+    fn due_regexes(&self, cx: &Context<'_, R>) -> Vec<RegexQuery> {
+        let is_due = |(regex, lookup): &(&Arc<str>, &RegexLookup)| {
             let (version, at_ms) = lookup.last.unwrap_or((0, i64::MIN));
             let has_topics_changed = cx.topics.is_some_and(|known| known.version != version);
             let age_ms = cx.now_ms.saturating_sub(at_ms);
@@ -188,16 +188,17 @@ impl<R> Group<R> {
         let mut records = Vec::new();
         for (member, target) in done.work.group.members.iter().zip(done.targets) {
             // A static member may have rejoined with another member id meanwhile.
-            let id = self.holder(member.instance_id.as_deref()).map_or(&member.id, |(id, _)| id).clone();
+            let id =
+                self.static_member(member.instance_id.as_deref()).map_or(&member.id, |(id, _)| id).clone();
             if self.state.members.contains_key(&id) && *self.state.target(&id) != target {
                 self.put(ConsumerRecord::Target(id, Some(target)), &mut records);
             }
         }
-        let epoch = TargetEpoch { epoch: done.work.epoch, timestamp_ms: cx.time_of_day_ms() };
+        let epoch = TargetEpoch { epoch: done.work.epoch, timestamp_ms: cx.wall_clock_ms() };
         self.put(ConsumerRecord::TargetEpoch(Some(epoch)), &mut records);
         self.write(records, cx);
         self.start_work(cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 
     /// Applies the result of regex resolution.
@@ -212,7 +213,7 @@ impl<R> Group<R> {
             if let Some(lookup) = self.lookups.get_mut(&regex) {
                 lookup.last = Some((done.work.known.version, cx.now_ms));
             }
-            if self.state.wanted_regexes().contains(&*regex) {
+            if self.state.subscribed_regexes().contains(&*regex) {
                 let last = self.state.regex(&regex);
                 has_changed |= last.is_none_or(|last| last.topics != resolved.topics);
                 if last.is_none_or(|last| last.topics != resolved.topics) {
@@ -220,9 +221,9 @@ impl<R> Group<R> {
                 }
             }
         }
-        self.raise_epoch(has_changed, &mut records, cx);
+        self.bump_epoch(has_changed, &mut records, cx);
         self.write(records, cx);
         self.start_work(cx);
-        self.answer_waiting(cx);
+        self.respond_to_pending(cx);
     }
 }

@@ -6,7 +6,7 @@ use super::{AssignorMember, Topic};
 use crate::groups::log::Partitions;
 
 /// The assignors' working state: all partitions and the owner of each.
-pub(super) struct Board {
+pub(super) struct AssignmentTable {
     pub(super) slots: Vec<Slot>,
     /// The first slot index and the partition count of each topic.
     topics: BTreeMap<Uuid, (usize, usize)>,
@@ -20,17 +20,17 @@ pub(super) struct Slot {
     pub(super) owner: Option<usize>,
 }
 
-impl Board {
+impl AssignmentTable {
     /// Creates a table in which every partition is unassigned.
     pub(super) fn new(topics: impl Iterator<Item = Topic>, members: usize) -> Self {
-        let mut board = Self { slots: Vec::new(), topics: BTreeMap::new(), loads: vec![0; members] };
+        let mut table = Self { slots: Vec::new(), topics: BTreeMap::new(), loads: vec![0; members] };
         for topic in topics {
-            let first = board.slots.len();
+            let first = table.slots.len();
             let slot = |partition| Slot { topic_id: topic.id, partition, owner: None };
-            board.slots.extend((0..topic.partitions).map(slot));
-            board.topics.insert(topic.id, (first, board.slots.len() - first));
+            table.slots.extend((0..topic.partitions).map(slot));
+            table.topics.insert(topic.id, (first, table.slots.len() - first));
         }
-        board
+        table
     }
 
     /// Restores the previous targets, except for partitions that no longer exist or are no longer subscribed.

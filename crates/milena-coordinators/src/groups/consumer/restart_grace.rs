@@ -26,7 +26,7 @@ use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, Memb
 const SPARE_MARK: Uuid = Uuid::nil();
 
 /// Returns whether one member can replace the other.
-fn is_alike(one: &MemberMetadata, other: &MemberMetadata) -> bool {
+fn is_interchangeable(one: &MemberMetadata, other: &MemberMetadata) -> bool {
     one.subscription == other.subscription
         && one.assignor == other.assignor
         && one.classic.is_none()
@@ -57,7 +57,7 @@ impl<R> Group<R> {
     }
 
     /// Returns how long the member may go without a heartbeat.
-    pub(super) fn patience_ms(&self, member: &Member, config: &Config) -> i64 {
+    pub(super) fn session_timeout_ms(&self, member: &Member, config: &Config) -> i64 {
         let classic = member.metadata.classic.as_ref().map(|classic| classic.session_timeout_ms);
         let session_ms = i64::from(classic.unwrap_or_else(|| config.timeouts(&self.group_id).session_ms));
         match () {
@@ -83,11 +83,12 @@ impl<R> Group<R> {
                 return false;
             }
             self.spares_until_ms.pop_back();
-            self.forget_member(id, &mut records);
-            self.forget_unwanted_regexes(&mut records);
+            self.delete_member(id, &mut records);
+            self.remove_unused_regexes(&mut records);
         } else {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
-            let has_successor = spares.any(|(_, spare)| is_alike(&spare.metadata, &member.metadata));
+            let has_successor =
+                spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
             // A spare finds the vacancy with its next heartbeat, so wait at least that long.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
@@ -106,7 +107,7 @@ impl<R> Group<R> {
 
     /// Returns the vacancies if no other members remain. Removing them empties the group, so that its offsets
     /// can be reset.
-    pub(super) fn needless_vacancies(&self) -> Vec<Arc<str>> {
+    pub(super) fn orphaned_vacancies(&self) -> Vec<Arc<str>> {
         let members = &self.state.members;
         if members.values().all(|member| member.is_vacancy()) {
             return members.keys().cloned().collect();
@@ -116,20 +117,20 @@ impl<R> Group<R> {
 
     /// Returns whether a new member can join without an epoch bump. It must match an away member, or a
     /// current member that it may be about to replace.
-    pub(super) fn has_seat_for(&self, metadata: &MemberMetadata, config: &Config) -> bool {
+    pub(super) fn can_join_as_spare(&self, metadata: &MemberMetadata, config: &Config) -> bool {
         if config.restart_grace_ms(&self.group_id) == 0 {
             return false;
         }
-        let seated = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
-        let mut alike = seated.clone().filter(|member| is_alike(&member.metadata, metadata));
+        let active = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
+        let mut alike = active.clone().filter(|member| is_interchangeable(&member.metadata, metadata));
         // A rolling restart never adds more members at once than the group already has.
-        let is_roll = self.spares_until_ms.len() < seated.count();
+        let is_roll = self.spares_until_ms.len() < active.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
         alike.any(|member| may_wait || member.is_away())
     }
 
     /// Adds a member as a spare.
-    pub(super) fn seat(
+    pub(super) fn add_spare(
         &mut self,
         id: &Arc<str>,
         metadata: MemberMetadata,
@@ -149,7 +150,7 @@ impl<R> Group<R> {
     }
 
     /// Restores a member that rejoins with its old id. Its target is still reserved.
-    pub(super) fn bring_back_to_vacancy(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
+    pub(super) fn reclaim_vacancy(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
         if self.state.members.get(id).is_some_and(|member| member.is_away()) {
             let current = CurrentAssignment { epoch: JOINING, ..CurrentAssignment::default() };
             self.put(ConsumerRecord::Current(id.clone(), Some(current)), records);
@@ -165,14 +166,14 @@ impl<R> Group<R> {
     ) {
         let Some(spare) = self.state.members.get(id).filter(|_| self.is_spare(id)) else { return };
         let fitting = self.state.members.iter().filter(|(other, member)| {
-            member.is_away() && !self.is_spare(other) && is_alike(&member.metadata, &spare.metadata)
+            member.is_away() && !self.is_spare(other) && is_interchangeable(&member.metadata, &spare.metadata)
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };
         // In this state the member picks up its new target although the epoch is unchanged.
         let current = CurrentAssignment { state: MemberState::UnreleasedPartitions, ..spare.current.clone() };
         let target = self.state.target(&gone);
-        self.forget_member(&gone, records);
+        self.delete_member(&gone, records);
         self.put(ConsumerRecord::Target(id.clone(), Some((*target).clone())), records);
         self.put(ConsumerRecord::Current(id.clone(), Some(current)), records);
         self.spares_until_ms.pop_front();
@@ -186,7 +187,7 @@ impl<R> Group<R> {
     }
 
     /// Gives spares a full grace period after the log is loaded.
-    pub(super) fn seats_loaded(&mut self, cx: &Context<'_, R>) {
+    pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         self.spares_until_ms.clear();
         if self.state.epoch() == self.state.target_epoch() {
             let spares = self.state.members.keys().filter(|id| self.is_spare(id)).count();
@@ -195,10 +196,10 @@ impl<R> Group<R> {
     }
 
     /// Triggers a reassignment that includes the spares when the earliest grace period expires.
-    pub(super) fn look_after_spares(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn expire_spares(&mut self, cx: &mut Context<'_, R>) {
         if self.spares_until_ms.front().is_some_and(|until_ms| *until_ms <= cx.now_ms) {
             let mut records = Vec::new();
-            self.raise_epoch(true, &mut records, cx);
+            self.bump_epoch(true, &mut records, cx);
             self.write(records, cx);
         }
     }

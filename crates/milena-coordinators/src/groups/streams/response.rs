@@ -24,27 +24,27 @@ const DESCRIPTION_WAIT_MS: (i64, i64) = (30_000, 3_600_000);
 
 /// An accepted heartbeat, with the data needed to build its response.
 #[derive(Debug)]
-pub(super) struct Waiting<R> {
+pub(super) struct PendingRequest<R> {
     pub(super) token: R,
     pub(super) deadline_ms: i64,
-    asked: Asked,
+    context: RequestContext,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct RequestContext {
     id: Arc<str>,
     version: i16,
     member_epoch: i32,
     endpoints_epoch: i32,
     owned: Option<Tasks>,
     /// Whether the request has task offsets. Kafka Streams sends them with its tasks after a failed request.
-    tells_offsets: bool,
+    has_offsets: bool,
     /// Whether this request created the group.
     is_first: bool,
     is_new_endpoint: bool,
 }
 
-impl<R> Waiting<R> {
+impl<R> PendingRequest<R> {
     pub(super) fn new(
         request: &HeartbeatRequest,
         id: Arc<str>,
@@ -53,25 +53,25 @@ impl<R> Waiting<R> {
         token: R,
         now_ms: i64,
     ) -> Self {
-        let asked = Asked {
+        let context = RequestContext {
             id,
             version: request.version,
             member_epoch: request.member_epoch,
             endpoints_epoch: request.endpoints_epoch,
             owned: request.owned_tasks(),
-            tells_offsets: request.offsets.is_some(),
+            has_offsets: request.offsets.is_some(),
             is_first,
             is_new_endpoint,
         };
-        Self { token, deadline_ms: now_ms.saturating_add(MAX_WAIT_MS), asked }
+        Self { token, deadline_ms: now_ms.saturating_add(MAX_WAIT_MS), context }
     }
 }
 
 impl<R> Group<R> {
     /// Responds now, or parks the heartbeat while the assignor runs.
-    pub(super) fn answer_with_targets(
+    pub(super) fn respond_when_assigned(
         &mut self,
-        waiting: Waiting<R>,
+        waiting: PendingRequest<R>,
         mut records: Vec<Record>,
         cx: &mut Context<'_, R>,
     ) {
@@ -80,49 +80,55 @@ impl<R> Group<R> {
             self.arm(waiting.deadline_ms);
             return self.waiting.push(waiting);
         }
-        let response = self.answer(&waiting.asked, &mut records, cx);
+        let response = self.respond(&waiting.context, &mut records, cx);
         self.write(records, cx);
         cx.out.reply_when_committed(&self.group_id, waiting.token, Response::StreamsHeartbeat(response));
     }
 
     /// Responds to pending requests that are ready or have timed out.
-    pub(super) fn answer_waiting(&mut self, cx: &mut Context<'_, R>) {
+    pub(super) fn respond_to_pending(&mut self, cx: &mut Context<'_, R>) {
         for waiting in std::mem::take(&mut self.waiting) {
-            self.answer_with_targets(waiting, Vec::new(), cx);
+            self.respond_when_assigned(waiting, Vec::new(), cx);
         }
     }
 
-    fn answer(&mut self, asked: &Asked, records: &mut Vec<Record>, cx: &Context<'_, R>) -> HeartbeatResponse {
+    fn respond(
+        &mut self,
+        context: &RequestContext,
+        records: &mut Vec<Record>,
+        cx: &Context<'_, R>,
+    ) -> HeartbeatResponse {
         let config = cx.config.streams.of(&self.group_id);
-        let epoch_before = self.member(&asked.id)?.current.epoch;
+        let epoch_before = self.member(&context.id)?.current.epoch;
         let layout = self.layout.clone().filter(|_| epoch_before != AWAY).ok_or(Error::UnknownMemberId)?;
-        let has_new_tasks = self.reconcile(asked, records, cx)?;
+        let has_new_tasks = self.reconcile(context, records, cx)?;
         // The previous coordinator's last response may have been lost, and it had its own endpoints epoch.
-        let is_first_here = self.sessions.get_mut(&asked.id).is_some_and(|session| session.take_loaded());
-        let member = self.member(&asked.id)?;
+        let is_first_here = self.sessions.get_mut(&context.id).is_some_and(|session| session.take_loaded());
+        let member = self.member(&context.id)?;
         let has_endpoint = member.metadata.endpoint.is_some();
-        let may_have_missed_tasks =
-            (is_first_here || asked.member_epoch != epoch_before || asked.tells_offsets)
-                && asked.owned.as_ref().is_some_and(|owned| !owned.iter().eq(member.current.assigned.keys()));
-        let needs_tasks = asked.member_epoch == JOINING || has_new_tasks || may_have_missed_tasks;
+        let may_have_missed_tasks = (is_first_here
+            || context.member_epoch != epoch_before
+            || context.has_offsets)
+            && context.owned.as_ref().is_some_and(|owned| !owned.iter().eq(member.current.assigned.keys()));
+        let needs_tasks = context.member_epoch == JOINING || has_new_tasks || may_have_missed_tasks;
         let mut heartbeat = Box::new(Heartbeat {
-            member_id: asked.id.to_string(),
+            member_id: context.id.to_string(),
             member_epoch: member.current.epoch,
             interval_ms: config.heartbeat_interval_ms,
             task_offset_interval_ms: config.task_offset_interval_ms,
             acceptable_lag: Some(config.acceptable_lag),
-            status: self.status(&member.metadata, asked.version, &layout, cx),
+            status: self.status(&member.metadata, context.version, &layout, cx),
             tasks: needs_tasks.then(|| member.current.tasks()),
             missing_topics: layout.missing.clone(),
             ..Heartbeat::default()
         });
         let is_current = member.metadata.topology_epoch == layout.topology.epoch;
-        let are_endpoints_new = asked.is_new_endpoint || (has_new_tasks && has_endpoint);
-        if are_endpoints_new && !asked.is_first {
+        let are_endpoints_new = context.is_new_endpoint || (has_new_tasks && has_endpoint);
+        if are_endpoints_new && !context.is_first {
             self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
         }
         heartbeat.endpoints_epoch = self.endpoints_epoch;
-        if asked.endpoints_epoch != self.endpoints_epoch
+        if context.endpoints_epoch != self.endpoints_epoch
             || are_endpoints_new
             || (is_first_here && has_endpoint)
         {
@@ -134,7 +140,7 @@ impl<R> Group<R> {
             self.creation_due_ms = cx.now_ms.saturating_add(i64::from(config.heartbeat_interval_ms / 2));
         }
         let lacks_description = cx.config.streams.keeps_descriptions && self.description.is_none();
-        if lacks_description && asked.version >= 1 && is_current && self.description_due_ms <= cx.now_ms {
+        if lacks_description && context.version >= 1 && is_current && self.description_due_ms <= cx.now_ms {
             let (first_ms, most_ms) = DESCRIPTION_WAIT_MS;
             heartbeat.wants_description = Some(layout.topology.epoch);
             self.description_wait_ms = (2 * self.description_wait_ms).clamp(first_ms, most_ms);
@@ -146,16 +152,16 @@ impl<R> Group<R> {
     /// Runs one reconciliation step for a member. Returns whether its tasks changed.
     fn reconcile(
         &mut self,
-        asked: &Asked,
+        context: &RequestContext,
         records: &mut Vec<Record>,
         cx: &Context<'_, R>,
     ) -> Result<bool, Refusal> {
-        let (id, state) = (&asked.id, &self.state);
+        let (id, state) = (&context.id, &self.state);
         let (current, target) = (&self.member(id)?.current, state.target(id));
         let step = Step {
             target_epoch: state.target_epoch(),
             target: &target,
-            owned: asked.owned.as_ref(),
+            owned: context.owned.as_ref(),
             is_held: &|role, task| state.is_held_by_other(id, role, task),
         };
         let next = step.take(current).map_err(|Fenced| {
@@ -189,7 +195,7 @@ impl<R> Group<R> {
             let detail = format!("Assignment delayed due to the configured {why}.");
             all.push(Status { code: StatusCode::AssignmentDelayed, detail });
         }
-        all.extend(layout.trouble.clone());
+        all.extend(layout.problem.clone());
         if let Some(id) = &self.shutdown_by {
             let detail = format!(
                 "Streams group member {id} encountered a fatal error and requested a shutdown for the entire \

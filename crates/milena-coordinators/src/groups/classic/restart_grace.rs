@@ -34,7 +34,7 @@ const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 
 /// The vacancies and spares of the current generation.
 #[derive(Debug, Default)]
-pub(super) struct Seats {
+pub(super) struct Reservations {
     /// The vacancies, oldest first.
     vacancies: Vec<Vacancy>,
     /// One deadline per spare, in ascending order. The earliest is removed when any spare takes a vacancy.
@@ -56,7 +56,7 @@ struct Vacancy {
     until_ms: i64,
 }
 
-impl Seats {
+impl Reservations {
     /// Returns when [`Group::tick_reservations`] must run next.
     pub(super) fn deadline_ms(&self) -> i64 {
         self.waiting_until_ms().min(self.check_at_ms.unwrap_or(NEVER))
@@ -98,7 +98,7 @@ impl<R> Group<R> {
     /// Removes a member without a rebalance if the grace period applies, and returns whether it did.
     /// `silent_ms` is the time since the member's last request.
     pub(super) fn vacate(&mut self, member_id: &str, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
-        if self.members.len() == 1 || !self.keeps_seats(cx) {
+        if self.members.len() == 1 || !self.can_replace_members(cx) {
             return false;
         }
         // A pending member has no assignment to reserve.
@@ -106,7 +106,7 @@ impl<R> Group<R> {
             return self.pending_members.remove(member_id).is_some();
         };
         if member.is_spare {
-            self.seats.spares_until_ms.pop_back();
+            self.reservations.spares_until_ms.pop_back();
         } else {
             let topics = self.topics_of(member);
             let left_ms = cx.config.restart_grace_ms(&self.group_id).saturating_sub(silent_ms);
@@ -119,34 +119,35 @@ impl<R> Group<R> {
             let logged = member.record(self.protocol_name.as_deref(), member.assignment.clone());
             let member = MemberValue { session_timeout_ms: VACANT_IN_LOG, ..logged };
             let until_ms = cx.now_ms.saturating_add(wait_ms);
-            self.seats.vacancies.push(Vacancy { member, topics, until_ms });
+            self.reservations.vacancies.push(Vacancy { member, topics, until_ms });
             self.check_partitions_soon(cx.now_ms);
         }
-        self.seats.has_assignor_left |= self.is_leader(member_id);
+        self.reservations.has_assignor_left |= self.is_leader(member_id);
         self.remove(member_id, Error::UnknownMemberId, cx);
-        self.write_seats(cx);
+        self.write_reservations(cx);
         true
     }
 
     /// Returns whether a new member can join without a rebalance. Its subscription must match a vacancy, or a
     /// current member that it may be about to replace.
-    pub(super) fn has_seat_for(&self, request: &JoinRequest, cx: &Context<'_, R>) -> bool {
-        if !self.keeps_seats(cx) {
+    pub(super) fn can_join_as_spare(&self, request: &JoinRequest, cx: &Context<'_, R>) -> bool {
+        if !self.can_replace_members(cx) {
             return false;
         }
         let topics = self.topics_in(request);
         if topics.is_none() {
             return false;
         }
-        let seated = self.members.values().filter(|member| !member.is_spare);
+        let active = self.members.values().filter(|member| !member.is_spare);
         // A rolling restart never adds more members at once than the group already has.
-        let is_roll = self.seats.spares_until_ms.len() < seated.clone().count();
-        let is_like_a_member = || seated.into_iter().any(|member| self.topics_of(member) == topics);
-        self.seats.vacancies.iter().any(|vacancy| vacancy.topics == topics) || (is_roll && is_like_a_member())
+        let is_roll = self.reservations.spares_until_ms.len() < active.clone().count();
+        let is_like_a_member = || active.into_iter().any(|member| self.topics_of(member) == topics);
+        self.reservations.vacancies.iter().any(|vacancy| vacancy.topics == topics)
+            || (is_roll && is_like_a_member())
     }
 
     /// Adds a member to the current generation as a spare, and gives it a vacancy if one matches.
-    pub(super) fn seat(
+    pub(super) fn add_spare(
         &mut self,
         member_id: &str,
         mut request: JoinRequest,
@@ -159,12 +160,12 @@ impl<R> Group<R> {
         member.make_spare();
         self.add(member, protocol_type);
         let until_ms = cx.now_ms.saturating_add(cx.config.restart_grace_ms(&self.group_id));
-        self.seats.spares_until_ms.push_back(until_ms);
+        self.reservations.spares_until_ms.push_back(until_ms);
         self.offer_vacancy(member_id, token, cx);
     }
 
     /// Returns whether the request is from a spare that rejoins with the same topics.
-    pub(super) fn is_spare_again(&self, request: &JoinRequest) -> bool {
+    pub(super) fn is_rejoining_spare(&self, request: &JoinRequest) -> bool {
         let spare = self.members.get(&request.member_id).filter(|member| member.is_spare);
         spare.is_some_and(|spare| self.topics_of(spare) == self.topics_in(request))
     }
@@ -185,7 +186,7 @@ impl<R> Group<R> {
     }
 
     /// Returns whether the member is a spare that would get a vacancy by rejoining.
-    pub(super) fn is_called(&self, member_id: &str) -> bool {
+    pub(super) fn has_vacancy_for(&self, member_id: &str) -> bool {
         self.vacancy_for(member_id).is_some()
     }
 
@@ -194,27 +195,27 @@ impl<R> Group<R> {
         if let Some(place) = self.vacancy_for(member_id)
             && let Some(member) = self.members.get_mut(member_id)
         {
-            let gone = self.seats.vacancies.remove(place).member;
+            let gone = self.reservations.vacancies.remove(place).member;
             (member.is_spare, member.assignment) = (false, gone.assignment);
-            self.seats.spares_until_ms.pop_front();
+            self.reservations.spares_until_ms.pop_front();
             cx.out.events.push(Event::Succeeded {
                 group_id: self.group_id.to_string(),
                 member_id: member_id.to_owned(),
                 predecessor: gone.member_id,
             });
         }
-        self.touch(member_id, cx.now_ms);
+        self.renew_session(member_id, cx.now_ms);
         self.pending_sync.insert(member_id.to_owned());
         let deadline_ms = cx.now_ms.saturating_add(self.rebalance_timeout_ms());
         self.sync_deadline_ms = Some(deadline_ms);
         self.arm(deadline_ms);
-        self.write_seats(cx);
-        self.answer_as_follower(member_id, token, cx);
+        self.write_reservations(cx);
+        self.respond_as_follower(member_id, token, cx);
     }
 
     /// Responds to a JoinGroup once the member's assignment is committed. The response never asks the member
     /// to assign.
-    pub(super) fn answer_as_follower(&self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
+    pub(super) fn respond_as_follower(&self, member_id: &str, token: R, cx: &mut Context<'_, R>) {
         let mut response = JoinResponse { members: Vec::new(), ..self.joined_response(member_id, false) };
         if self.is_leader(member_id) {
             response.leader.clear();
@@ -223,38 +224,38 @@ impl<R> Group<R> {
     }
 
     /// Discards all vacancies and spares, because a rebalance reassigns everything.
-    pub(super) fn forget_seats(&mut self) {
-        self.seats = Seats::default();
+    pub(super) fn clear_reservations(&mut self) {
+        self.reservations = Reservations::default();
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
     /// Gives vacancies and spares a full grace period after the log is loaded.
-    pub(super) fn seats_loaded(&mut self, cx: &Context<'_, R>) {
+    pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
-        self.seats.vacancies.iter_mut().for_each(|vacancy| vacancy.until_ms = until_ms);
+        self.reservations.vacancies.iter_mut().for_each(|vacancy| vacancy.until_ms = until_ms);
         for member in self.members.values_mut().filter(|member| member.assignment == SPARE_IN_LOG) {
             member.make_spare();
-            self.seats.spares_until_ms.push_back(until_ms);
+            self.reservations.spares_until_ms.push_back(until_ms);
         }
-        if (grace_ms > 0 || self.seats.has_assignor_left) && self.state == State::Stable {
+        if (grace_ms > 0 || self.reservations.has_assignor_left) && self.state == State::Stable {
             self.check_partitions_soon(cx.now_ms);
         }
-        self.arm(self.seats.deadline_ms());
+        self.arm(self.reservations.deadline_ms());
     }
 
     /// Rebalances if a grace period has expired or new partitions are unassigned.
-    pub(super) fn look_after_seats(&mut self, cx: &mut Context<'_, R>) {
-        if self.seats.waiting_until_ms() <= cx.now_ms {
+    pub(super) fn tick_reservations(&mut self, cx: &mut Context<'_, R>) {
+        if self.reservations.waiting_until_ms() <= cx.now_ms {
             return self.prepare_rebalance("milena.restart.grace.ms expired", "", cx);
         }
-        if self.seats.check_at_ms.is_none_or(|at_ms| at_ms > cx.now_ms) {
+        if self.reservations.check_at_ms.is_none_or(|at_ms| at_ms > cx.now_ms) {
             return;
         }
         self.check_partitions_soon(cx.now_ms);
         let version = cx.topics.map(|known| known.version);
-        let is_news = std::mem::replace(&mut self.seats.checked_topics, version) != version;
-        if is_news && self.is_all_assigned(cx) == Some(false) {
+        let has_changed = std::mem::replace(&mut self.reservations.checked_topics, version) != version;
+        if has_changed && self.is_all_assigned(cx) == Some(false) {
             self.prepare_rebalance("unassigned partitions found", "", cx);
         }
     }
@@ -262,18 +263,18 @@ impl<R> Group<R> {
     /// Schedules a check for new partitions. Only the member that computed the assignment watches for them,
     /// and it may have left.
     fn check_partitions_soon(&mut self, now_ms: i64) {
-        self.seats.check_at_ms = Some(now_ms.saturating_add(PARTITIONS_CHECK_INTERVAL_MS));
+        self.reservations.check_at_ms = Some(now_ms.saturating_add(PARTITIONS_CHECK_INTERVAL_MS));
     }
 
-    fn write_seats(&mut self, cx: &mut Context<'_, R>) {
-        self.arm(self.seats.deadline_ms());
+    fn write_reservations(&mut self, cx: &mut Context<'_, R>) {
+        self.arm(self.reservations.deadline_ms());
         let record = self.record(Member::logged_assignment);
         cx.out.write(self.group_id.clone(), vec![record], Completion::None);
     }
 
     /// Returns whether members may be replaced without a rebalance. They may not between the two rounds of a
     /// cooperative rebalance, because the members that revoked partitions must trigger the second round.
-    fn keeps_seats(&self, cx: &Context<'_, R>) -> bool {
+    fn can_replace_members(&self, cx: &Context<'_, R>) -> bool {
         self.state == State::Stable
             && cx.config.restart_grace_ms(&self.group_id) > 0
             && self.is_all_assigned(cx) == Some(true)
@@ -284,7 +285,7 @@ impl<R> Group<R> {
     fn is_all_assigned(&self, cx: &Context<'_, R>) -> Option<bool> {
         let (topics, wanted) = (&*cx.topics?.topics, self.subscribed_topics.as_ref()?);
         let is_sticky = STICKY_ASSIGNORS.contains(&self.protocol_name.as_deref()?);
-        let vacant = self.seats.vacancies.iter().map(|vacancy| &vacancy.member.assignment);
+        let vacant = self.reservations.vacancies.iter().map(|vacancy| &vacancy.member.assignment);
         let mut assigned = HashSet::new();
         for assignment in self.members.values().map(|member| &member.assignment).chain(vacant) {
             let assignment = EmbeddedAssignment::decode(assignment, topics).ok()?;
@@ -304,7 +305,8 @@ impl<R> Group<R> {
     fn vacancy_for(&self, member_id: &str) -> Option<usize> {
         let spare = self.members.get(member_id).filter(|member| member.is_spare)?;
         let topics = self.topics_of(spare);
-        let fitting = self.seats.vacancies.iter().enumerate().filter(|(_, vacancy)| vacancy.topics == topics);
+        let fitting =
+            self.reservations.vacancies.iter().enumerate().filter(|(_, vacancy)| vacancy.topics == topics);
         let best =
             fitting.min_by_key(|(_, vacancy)| vacancy.member.group_instance_id != spare.group_instance_id);
         best.map(|(place, _)| place)

@@ -8,20 +8,20 @@ use crate::groups::log::{OffsetKey, OffsetValue};
 /// Offsets in the log that belong to open transactions. Each also counts as in flight in its group's
 /// [`Offsets`].
 #[derive(Debug, Default)]
-pub(crate) struct UndecidedOffsets {
-    by_key: HashMap<OffsetKey, Vec<UndecidedOffset>>,
+pub(crate) struct TransactionalOffsets {
+    by_key: HashMap<OffsetKey, Vec<TransactionalOffset>>,
     /// The keys that each producer has written. Some may have been deleted since.
     by_producer: HashMap<i64, Vec<OffsetKey>>,
 }
 
 #[derive(Debug)]
-struct UndecidedOffset {
+struct TransactionalOffset {
     producer_id: i64,
     record_offset: i64,
     value: Option<OffsetValue>,
 }
 
-impl UndecidedOffsets {
+impl TransactionalOffsets {
     /// Keeps an offset until its producer's transaction ends.
     pub(crate) fn add(
         &mut self,
@@ -31,7 +31,7 @@ impl UndecidedOffsets {
         record_offset: i64,
     ) {
         self.by_producer.entry(producer_id).or_default().push(key.clone());
-        self.by_key.entry(key).or_default().push(UndecidedOffset { producer_id, record_offset, value });
+        self.by_key.entry(key).or_default().push(TransactionalOffset { producer_id, record_offset, value });
     }
 
     /// Takes the keys that a producer wrote in its ending transaction. The caller must pass each to
@@ -62,7 +62,7 @@ impl UndecidedOffsets {
 
     /// Discards the transactional offsets for a deleted key. Otherwise a later commit marker would restore
     /// the offset.
-    pub(crate) fn take_back(&mut self, key: &OffsetKey, offsets: &mut Offsets) {
+    pub(crate) fn discard(&mut self, key: &OffsetKey, offsets: &mut Offsets) {
         self.by_key.remove(key).into_iter().flatten().for_each(|_| offsets.end_write(key));
     }
 

@@ -277,7 +277,7 @@ def test_a_move_that_a_stop_interrupted_goes_on(start_broker, admin_of, tmp_path
     admin.produce(name, values[30:], acks="all")
     broker.restart()
     wait.until(lambda: (there / f"{name}-0").is_dir() and not (here / f"{name}-0").exists(), "the end of the move")
-    broker.says("goes on moving to another log directory")
+    broker.says("resuming the move to another log directory")
     read = admin.consume(name, count=50)
     assert [record.value for record in read] == [record.value for record in values]
     wait.until(lambda: not list(there.glob("*-future")), "no copy is left")

@@ -49,7 +49,7 @@ def test_a_mirror_outlives_restarts_and_wrong_files(own_broker, admin_of):
         write(own_broker, "orders")
         here.has(own_broker, "orders", range(2))
         here.apply(serving="Elsewhere")
-        here.says("spec.serving", "mirrors stay as they are")
+        here.says("spec.serving", "mirrors are unchanged")
         kept = [path for path in here.data_dir.rglob("*.yaml") if "s3cret" in path.read_text()]
         assert kept and all(stat.S_IMODE(path.stat().st_mode) == 0o600 for path in kept)
         assert "s3cret" not in here.output()

@@ -119,7 +119,7 @@ def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
         driver.call("flood", name="load", topic=name, partitions=1, pause=0.001)
         before = shown(broker)
         served[0].write_text("no certificate")
-        broker.says("the new ones cannot be used")
+        broker.says("the new certificates are invalid")
         assert shown(broker) == before
         put(issuer.certificate(tmp_path, "second", authority, "/CN=broker"))
         wait.until(lambda: shown(broker) != before, "the new certificate")

@@ -234,7 +234,7 @@ def test_a_selector_says_what_counts(scene):
     scene.check_refusal(f"{named},topic=third", "has no topic third")
     scene.check_refusal("group=nobody", "has no group nobody")
     scene.check_refusal(f"{named},cluster=typo", "no KafkaCluster typo")
-    scene.check_refusal("", "has to name one group")
+    scene.check_refusal("", "exactly one group")
 
 
 def test_seconds_are_the_age_of_the_next_record(scene):
@@ -300,9 +300,9 @@ def test_a_namespace_sees_its_own_groups_of_clusters_that_allow_it(scene):
         scene.commit(group, topic, {0: 0})
     cluster = "cluster=demo,cluster-namespace=default"
     assert scene.lag(f"{cluster},group=shop.cart", namespace="shop") == 3
-    scene.check_refusal(f"{cluster},group=shopping", "among this namespace's", "shop")
+    scene.check_refusal(f"{cluster},group=shopping", "that this namespace may read", "shop")
     scene.produce(scene.create("payroll"), 0, 1)
-    scene.check_refusal(f"{cluster},group=shop.cart,topic=payroll,uncommitted=earliest", "no offset of", "shop")
+    scene.check_refusal(f"{cluster},group=shop.cart,topic=payroll,uncommitted=earliest", "no committed offset", "shop")
     scene.check_refusal(f"{cluster},group=shop.cart", "does not allow the namespace other", "other")
     scene.check_refusal("group=shop.cart", "has no KafkaCluster", "other")
 
@@ -347,4 +347,4 @@ def test_the_other_replica_goes_on_and_a_lost_broker_makes_no_lag_smaller(scene)
     scene.plane.kill("working")
     assert wait.until(lambda: scene.lag("group=last"), "the other replica", every=0.3) == 20
     scene.plane.kill("demo-1")
-    scene.check_refusal("group=last", "not known at the moment")
+    scene.check_refusal("group=last", "temporarily unavailable")

@@ -132,7 +132,7 @@ def test_records_go_to_a_real_server_and_a_copy_reads_them(proxy, tiered, admin_
     assert copy.stop() == 0
     milena("backup", "delete", proxy.url(f"{name}-copy"), "--yes", env=proxy.env())
     assert (
-        "there is no moment" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
+        "there is no restore point" in milena("backup", "list", proxy.url(f"{name}-copy"), env=proxy.env(), check=False).stderr
     )
     assert [path for method, path in proxy.requests if method != "GET" and f"{name}/" in path] == []
 

@@ -54,7 +54,7 @@ def health(broker):
 def assert_fenced(broker, cause):
     broker.says("fenced", cause)
     report = wait.until(lambda: cause in (found := health(broker)).stdout and found, "milena health to name the cause")
-    assert report.returncode != 0 and "Not well" in report.stdout
+    assert report.returncode != 0 and "Unhealthy" in report.stdout
     wait.until(lambda: broker.metric("milena_bucket_failing"), "the condition")
     assert (broker.metric("milena_bucket_fenced"), broker.metric("milena_bucket_failing")) == (1, 1)
 

@@ -92,7 +92,7 @@ def test_a_compose_file_with_health_checks_a_container_that_makes_topics_and_a_v
     kafka.start().wait_for(STARTED)
     assert (init.process.wait(wait.PATIENCE), init.log()) == (0, "Created topic greetings.\n")
     assert re.findall(r"milena: .*", kafka.log()) == [
-        "milena: ignored, for they have no meaning here: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT"
+        "milena: ignoring configs that do not apply to Milena: KAFKA_HEAP_OPTS, KAFKA_JMX_PORT"
     ]
     assert (brokers(inner), brokers(outer)) == ({1: f"kafka:{inner}"}, {1: f"127.0.0.1:{outer}"})
     checks = [

@@ -69,7 +69,7 @@ def test_a_broker_whose_only_disk_fails_says_so_and_ends(start_broker, admin_of,
     assert status == 1, "an error, so that its supervisor knows"
     output = broker.output()
     assert output.count("LOG DIRECTORY OFFLINE") == 1, "said once"
-    assert "milena-broker: no log directory is left: " in output
+    assert "milena-broker: all log directories are offline: " in output
     disk.unmount()
     disk.mount_again()
     broker.start()

@@ -61,7 +61,7 @@ def test_a_mirror_is_shown_cut_and_taken_back(source):
         mirror = follow(here, source)
         assert re.search(r"Phase: +Following\n.*Ready=True.*\norders +0 ", done(*mirror, "describe"), re.DOTALL)
         assert done(*mirror, "-o", "name") == f"{NAME}\n"
-        assert f"These are there: {NAME}" in refused(*mirror, "cut", "other")
+        assert f"Available mirrors: {NAME}" in refused(*mirror, "cut", "other")
         for file in ("alerts.yaml", "dashboard.json"):
             names = re.findall(r"milena_mirror_\w+", (REPOSITORY / "charts/milena/files" / file).read_text())
             assert names and all(here.metric(name, mirror=NAME) is not None for name in names), names
@@ -81,7 +81,7 @@ def test_a_cut_without_the_source_names_what_may_be_missing(source):
         here.tells("SourceUnreachable")
         wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "what holds the cut up")
         asked = refused(*mirror, "cut", "--without-source")
-        assert "orders: 0 records, and whatever else the source took" in asked and "--yes" in asked
+        assert "orders: 0 records, plus any that the source accepted" in asked and "--yes" in asked
         assert here.status()["serving"] == "Source"
         cut = done(*mirror, "cut", "--without-source", "--yes")
         assert re.search(r"served here\n.*orders: 0 records, .* by partition: 0:2\n", cut, re.DOTALL), cut

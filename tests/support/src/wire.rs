@@ -129,16 +129,17 @@ impl Process {
         self.child.id()
     }
 
-    /// Memory that the process holds, in KiB.
+    /// Returns the anonymous resident memory in KiB. The program's own pages depend on the page cache, so they are not counted.
     pub fn resident_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+        let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
     /// A metric of the process, of its first broker where there are several.
     pub fn metric(&self, name: &str) -> u64 {
-        let mut stream = TcpStream::connect((self.host, self.port - 1)).unwrap();
+        // The HTTP port opens after the Kafka port.
+        let mut stream = wait_for("the HTTP port", || TcpStream::connect((self.host, self.port - 1)));
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n").unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).unwrap();

@@ -1,4 +1,4 @@
-//! Whether and when partitions move where the load of brokers differs, and which of them stay where they are.
+//! Automatic load balancing between brokers, and the partitions that are excluded from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,28 +9,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::names;
 
-/// Whether and when leaders and replicas move where disks or traffic of brokers differ for long.
+/// Configuration for moving leaders and replicas when disk usage or traffic stays uneven between brokers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Balance {
-    /// false: nothing moves for load.
+    /// Whether partitions are moved to balance load.
     pub enabled: bool,
-    /// For how many seconds a difference has to last before anything moves.
+    /// How long an imbalance must last before partitions move, in seconds.
     #[schemars(range(min = 10, max = 604_800))]
     pub after_seconds: i32,
-    /// Most partitions that move at a time.
+    /// Maximum number of partitions that move concurrently.
     #[schemars(range(min = 1, max = 32))]
     pub moves_at_a_time: i32,
-    /// By how many percentage points a broker's disks may be fuller than the emptiest broker's. 100: nothing moves for disks.
+    /// Tolerated disk usage above that of the emptiest broker, in percentage points. 100 disables balancing
+    /// by disk usage.
     #[schemars(range(min = 1, max = 100))]
     pub disk_tolerance_percent: i32,
-    /// Nothing moves off a broker for its disks while less than this percentage of them is used.
+    /// Disk usage, in percent, below which no replica is moved off a broker to free space.
     #[schemars(range(min = 0, max = 100))]
     pub disk_floor_percent: i32,
-    /// By what percentage of a broker's traffic that of the quietest broker may be lower. 100: nothing moves for traffic.
+    /// How far the quietest broker's traffic may be below another broker's, in percent of the latter. 100
+    /// disables balancing by traffic.
     #[schemars(range(min = 1, max = 100))]
     pub traffic_tolerance_percent: i32,
-    /// Nothing moves for traffic while brokers differ by fewer bytes a second, from producers and to consumers together.
+    /// Traffic difference between brokers below which nothing moves, in bytes per second, produced and
+    /// consumed combined.
     #[schemars(range(min = 1))]
     pub traffic_floor_bytes_per_second: i64,
 }
@@ -49,38 +52,39 @@ impl Default for Balance {
     }
 }
 
-/// Partitions of a topic that never move for load: the text of an annotation of its KafkaTopic.
+/// The partitions of a topic that load balancing never moves, stored in an annotation of the KafkaTopic.
 ///
 /// Text form `0-2,7`, or `all`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pinned {
-    /// First and last partition of each run.
+    /// First and last partition of each range.
     runs: BTreeSet<(i32, i32)>,
 }
 
-/// A text that names no partitions.
+/// The error for an invalid list of pinned partitions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("neither \"all\" nor partitions, such as 0-2,7: {0:?}")]
+#[error("expected \"all\" or partitions such as 0-2,7, got {0:?}")]
 pub struct NotPinned(String);
 
-/// The run of every partition that a topic has or gets.
+/// The range that covers all current and future partitions.
 const ALL: (i32, i32) = (0, i32::MAX);
 
 impl Pinned {
-    /// What the annotations of a topic say. A text that cannot be read pins every partition: something was meant to stay.
+    /// Reads a topic's annotation. An invalid value pins every partition, because the user meant to pin
+    /// something.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>) -> Self {
         let text = annotations.and_then(|all| all.get(names::PINNED));
         text.map_or_else(Self::default, |text| text.parse().unwrap_or(Self { runs: [ALL].into() }))
     }
 
-    /// Whether a partition is one of them.
+    /// Returns whether the partition is pinned.
     #[must_use]
     pub fn contains(&self, partition: i32) -> bool {
         self.runs.iter().any(|(first, last)| (*first..=*last).contains(&partition))
     }
 
-    /// The annotation with these partitions, too; none where it has all of them already.
+    /// Returns the annotation value with `partitions` added, or `None` if all are already pinned.
     #[must_use]
     pub fn text_with(mut self, partitions: &BTreeSet<i32>) -> Option<String> {
         let new: Vec<i32> = partitions.iter().copied().filter(|one| !self.contains(*one)).collect();
@@ -134,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_of_a_balance_has_its_default() {
+    fn omitted_fields_get_defaults() {
         let read: Balance = serde_yaml::from_str("afterSeconds: 60").unwrap();
         assert_eq!(read, Balance { after_seconds: 60, ..Balance::default() });
         assert!(read.enabled);
     }
 
     #[test]
-    fn partitions_are_pinned_as_people_write_them() {
+    fn parses_pinned_partitions() {
         let all = [0, 1, 2, 3];
         for (text, is_read, stay) in [
             ("0-1, 3", true, &[0, 1, 3][..]),
@@ -160,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn more_partitions_join_the_runs() {
+    fn added_partitions_merge_into_ranges() {
         assert_eq!(pinned("7,0-1").text_with(&[2, 5].into()).as_deref(), Some("0-2,5,7"));
         assert_eq!(Pinned::of(None).text_with(&(0..10_000).collect()).as_deref(), Some("0-9999"));
         for text in ["0-3", "all", "mine"] {

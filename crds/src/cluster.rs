@@ -1,4 +1,4 @@
-//! KafkaCluster: brokers, their storage and their settings.
+//! The KafkaCluster resource: brokers, their storage and their configuration.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -34,12 +34,12 @@ pub use pools::Pool;
 pub use schema_registry::SchemaRegistry;
 pub use upgrade::{Upgrade, Window};
 
-/// Most brokers that one KafkaCluster may have.
+/// Maximum number of brokers in a KafkaCluster.
 pub const MAX_BROKERS: i32 = 1000;
-/// Most volumes of a broker.
+/// Maximum number of volumes per broker.
 pub const MAX_VOLUMES: i32 = 16;
 
-/// What the user wants of a Kafka cluster.
+/// The desired state of a Kafka cluster.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -67,7 +67,7 @@ pub const MAX_VOLUMES: i32 = 16;
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether the cluster serves"
+        description = "Whether the cluster is serving clients"
     ),
     printcolumn(
         name = "Version",
@@ -91,93 +91,101 @@ pub const MAX_VOLUMES: i32 = 16;
         name = "Image",
         type_ = "string",
         json_path = ".status.image",
-        description = "The image that all brokers run, or ran before an upgrade began"
+        description = "Image that all brokers run, or ran before the current upgrade"
     ),
     printcolumn(
         name = "Upgrade",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Upgraded\")].reason",
-        description = "How far brokers are with a new image"
+        description = "Progress of the image upgrade"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaClusterSpec {
-    /// How many brokers run, beside those of pools. They have the ids 0, 1, 2, …; scaling down takes the highest away.
+    /// Number of brokers, not counting pools. Their ids are 0, 1, 2, …; scaling down removes the highest ids.
     #[serde(default = "one_broker")]
     #[schemars(range(min = 0, max = 1000))]
     pub brokers: i32,
     /// The volumes of each broker.
     pub storage: Storage,
-    /// Broker settings under Kafka's own names, the defaults of topics among them.
+    /// Broker configuration, with Kafka's config keys. Includes the defaults for topics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::settings::broker_config_schema")]
     pub config: BTreeMap<String, ConfigValue>,
-    /// Settings of single brokers, by broker id: they go before those in config. Those that brokers take while they run can
-    /// be set here, and kafka-configs.sh keeps them here.
+    /// Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
+    /// kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::settings::own_config_schema")]
     pub config_by_broker: BTreeMap<String, BTreeMap<String, ConfigValue>>,
-    /// Settings of single groups of consumers, by group id: they go before those in config. kafka-configs.sh keeps them here.
+    /// Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::settings::groups_config_schema")]
     pub config_by_group: BTreeMap<String, BTreeMap<String, ConfigValue>>,
-    /// Where and how clients connect. Left out: at port 9092, in plain text, from inside the Kubernetes cluster.
+    /// Client listeners. Default: one plaintext listener on port 9092, reachable inside the Kubernetes
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Option<Vec<Listener>>,
-    /// Who may do what. Left out: everybody may do everything.
+    /// Enables authorization. If omitted, every client is allowed every operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
-    /// How much clients may use who have no quotas of their own.
+    /// Default quotas, for clients that have no quota of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<SharedQuotas>,
-    /// Old tools that look for Kafka in ZooKeeper (`--zookeeper`) are answered at the Service <name>-zookeeper. Left out: they
-    /// are not. Switching it on or off restarts the brokers one by one.
+    /// Serves legacy tools that use `--zookeeper` at the Service <name>-zookeeper. Disabled if omitted.
+    /// Enabling or disabling it causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zookeeper: Option<ZooKeeper>,
-    /// With {} brokers serve a schema registry at the Service <name>-bootstrap. A change restarts them one by one.
+    /// Set to {} to serve a schema registry at the Service <name>-bootstrap. A change causes a rolling
+    /// restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_registry: Option<SchemaRegistry>,
-    /// CPU and memory of each broker's container. Left out: it requests 100m and 128Mi, and has no limits.
+    /// CPU and memory of each broker container. Default: requests of 100m and 128Mi, no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
-    /// Where the brokers' pods run and what they carry.
+    /// Scheduling and customization of the broker pods.
     #[serde(default, skip_serializing_if = "PodOptions::is_default")]
     pub pod: PodOptions,
-    /// Image of the brokers. Left out: the one that the operator was installed with.
+    /// Broker image. Default: the image that the operator was installed with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub image: Option<String>,
-    /// When brokers take a new image. Left out: at once.
+    /// When brokers are upgraded to a new image. Default: immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<Upgrade>,
-    /// Further brokers, with machines or volumes of their own. A pool that is taken out goes once its partitions have left.
+    /// Additional groups of brokers with their own nodes or volumes. A removed pool is deleted after its
+    /// partitions have moved off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub pools: Vec<Pool>,
-    /// Other namespaces that may have KafkaTopics and KafkaUsers of this cluster. Left out: none.
+    /// Other namespaces that may contain KafkaTopics and KafkaUsers for this cluster. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespaces: Option<Namespaces>,
-    /// Whether leaders and replicas move where disks or traffic of brokers differ for long. Left out: they do.
+    /// Moves leaders and replicas when disk usage or traffic stays uneven between brokers. Enabled by
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance: Option<Balance>,
-    /// How traffic is kept within zones. Left out: consumers read in their own zone, which nodes' pod ranges say.
+    /// Reduces cross-zone traffic. Default: consumers fetch in their own zone, which is derived from the
+    /// nodes' pod CIDRs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<Zones>,
-    /// The bucket for topics with remote.storage.enable, from which the cluster can be made anew. Brokers restart for a change.
+    /// The bucket for topics with remote.storage.enable. The cluster can be restored from it. A change
+    /// restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object_storage: Option<ObjectStorage>,
-    /// A new cluster begins with the topics, settings, rights, offsets and records in another cluster's bucket.
+    /// Initializes a new cluster with the topics, configs, ACLs, offsets and records in another cluster's
+    /// bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<Origin>,
-    /// As restoreFrom, for a cluster that is thrown away: its topics, and all that it wrote to its own bucket, go with it.
+    /// Like restoreFrom, for a disposable cluster. Deleting it also deletes its topics and all that it wrote
+    /// to its own bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<Origin>,
 }
 
 impl KafkaClusterSpec {
-    /// So many brokers with that storage, and the defaults of everything else.
+    /// Creates a spec with the given broker count and storage, and defaults for all other fields.
     #[must_use]
     pub fn new(brokers: i32, storage: Storage) -> Self {
         Self {
@@ -206,13 +214,14 @@ impl KafkaClusterSpec {
     }
 }
 
-/// One broker: the least that works, more is a decision about cost.
+/// Returns the default broker count. It is the minimum that works, because more brokers are a cost decision.
 fn one_broker() -> i32 {
     1
 }
 
-/// Where old tools are answered that look for Kafka in ZooKeeper.
-// `{}` has a meaning here. Applied on the server side it would become null where a field was set before, but for atomic maps.
+/// The endpoint for legacy tools that find Kafka through ZooKeeper.
+// `{}` is meaningful here. Unless the map is atomic, server-side apply turns it into null if a field was set
+// before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -221,29 +230,29 @@ pub struct ZooKeeper {
     #[serde(default = "zookeeper_port")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: u16,
-    /// Whether these tools, which cannot log in, are answered although a listener asks its clients for a login. Left out: they
-    /// are not.
+    /// Serves these tools, which cannot authenticate, even if a listener requires authentication. Default:
+    /// false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_anonymous: bool,
 }
 
 impl ZooKeeper {
-    /// Why tools that ask for ZooKeeper are not answered: they would go by the login that one of the listeners asks for. `asked`:
-    /// what the KafkaCluster says of them.
+    /// Returns the reason to disable the ZooKeeper endpoint if it would bypass a listener's authentication.
+    /// `asked` is `spec.zookeeper`.
     #[must_use]
     pub fn refused(asked: Option<&ZooKeeper>, listeners: &[Listener]) -> Option<String> {
         let listener = listeners.iter().find(|listener| listener.authentication.is_some())?;
         asked.is_none_or(|asked| !asked.allow_anonymous).then(|| {
             format!(
-                "tools that ask for ZooKeeper are not answered: they cannot log in, and the listener {} asks for that; set \
-                 spec.zookeeper.allowAnonymous: true in the KafkaCluster where everybody who reaches the port may change every topic",
+                "the ZooKeeper endpoint is disabled: its clients cannot authenticate, but listener {} requires authentication; set \
+                 spec.zookeeper.allowAnonymous: true in the KafkaCluster if anyone who can reach the port may change every topic",
                 listener.name
             )
         })
     }
 }
 
-/// The port that every such tool expects.
+/// Returns ZooKeeper's standard port, which legacy tools expect.
 fn zookeeper_port() -> u16 {
     names::ZOOKEEPER_PORT
 }
@@ -252,33 +261,34 @@ fn zookeeper_port() -> u16 {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of each volume, for example 10Gi. Volumes grow where the storage class allows it, and never shrink.
+    /// Size of each volume, for example 10Gi. Volumes can grow if the storage class allows expansion. They
+    /// never shrink.
     pub size: Quantity,
-    /// How many volumes each broker has, with a log directory on each (Kafka's log.dirs). More can be added, for which
-    /// the brokers restart one by one; none can be taken away.
+    /// Number of volumes per broker, each with one log directory (Kafka's log.dirs). Adding volumes causes a
+    /// rolling restart. Volumes cannot be removed.
     #[serde(default = "one_volume")]
     #[schemars(range(min = 1, max = 16))]
     pub volumes: i32,
-    /// Storage class of the volumes. Left out: the default class of the Kubernetes cluster. Another one
-    /// holds for new volumes, and for those that the annotation milena.dev/replace-brokers replaces.
+    /// Storage class of the volumes. Default: the Kubernetes cluster's default class. A change applies to new
+    /// volumes, including those replaced through the annotation milena.dev/replace-brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// Whether the volumes go when the KafkaCluster is deleted. By default they stay, with all records.
+    /// Whether the volumes are deleted with the KafkaCluster. By default they are kept, with all records.
     #[serde(default)]
     pub delete_with_cluster: bool,
 }
 
-/// One volume: several are for machines with several disks.
+/// Returns the default volume count. More than 1 is useful only on machines with several disks.
 fn one_volume() -> i32 {
     1
 }
 
-/// What the operator sees of a cluster.
+/// The observed state of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaClusterStatus {
-    /// Conditions; the one of type Ready says whether the cluster serves, and if not what to do.
+    /// Conditions. Ready reports whether the cluster is serving clients and, if not, what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -294,10 +304,10 @@ pub struct KafkaClusterStatus {
     /// Label selector of the brokers' pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Version of Milena that every broker runs; left out while it differs between them.
+    /// Version of Milena that every broker runs. Absent while brokers run different versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The image that all brokers run, or ran before an upgrade began; the condition Upgraded tells of that.
+    /// The image that all brokers run, or ran before the current upgrade. See the Upgraded condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// The cluster id as Kafka clients see it.
@@ -306,42 +316,42 @@ pub struct KafkaClusterStatus {
     /// Where clients connect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<ListenerStatus>,
-    /// What clients take as schema.registry.url, where spec.schemaRegistry is set.
+    /// The value for the clients' schema.registry.url, if spec.schemaRegistry is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_registry_url: Option<String>,
-    /// Topics of this cluster.
+    /// Number of topics.
     #[serde(default)]
     pub topics: i32,
-    /// Partitions of those topics.
+    /// Number of partitions.
     #[serde(default)]
     pub partitions: i32,
     /// Partitions without a leader: clients can neither produce to them nor consume from them.
     #[serde(default)]
     pub offline_partitions: i32,
-    /// Partitions of which some replica is not in sync. They serve, but the loss of another broker may cost more.
+    /// Partitions with an out-of-sync replica. They are available, but tolerate fewer broker failures.
     #[serde(default)]
     pub under_replicated_partitions: i32,
-    /// Partitions that move between brokers.
+    /// Partitions that are being reassigned.
     #[serde(default)]
     pub reassigning_partitions: i32,
-    /// Replicas that are still to move, beyond those partitions: off brokers that are to have none, and to brokers that
-    /// have joined. A few move at a time.
+    /// Replicas that are queued to move off drained brokers or onto new brokers, not counting
+    /// reassigningPartitions. A few move at a time.
     #[serde(default)]
     pub replicas_to_move: i32,
-    /// Bytes that replicas which are being added still lack, as leaders tell it; written every few seconds.
+    /// Bytes that new replicas still have to copy, as reported by leaders. Updated every few seconds.
     #[serde(default)]
     pub bytes_to_move: i64,
-    /// Partitions that have moved since moves began; 0 once nothing is left to move.
+    /// Partitions moved in the current series of reassignments. Resets to 0 when nothing is left to move.
     #[serde(default)]
     pub partitions_moved: i32,
-    /// Brokers that have had their share of partitions. One that is not among them joins: it takes its
-    /// share by itself, and then belongs here.
+    /// Brokers that have received their share of partitions. A new broker automatically receives its share
+    /// and is then added here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_brokers: Option<Vec<i32>>,
     /// The broker whose disks are being replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Replacing>,
-    /// Topics whose KafkaTopic was found missing without its deletion having been seen. Their data is kept for
+    /// Topics whose KafkaTopic disappeared without the operator observing a deletion. Their data is kept for
     /// a day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_topics: Vec<MissingTopic>,
@@ -351,35 +361,37 @@ pub struct KafkaClusterStatus {
     pub carried_out: CarriedOut,
 }
 
-/// A broker that begins anew on empty disks, as the annotation `milena.dev/replace-brokers` asks for, or because its node is gone.
+/// A broker that restarts on empty disks, because of the annotation `milena.dev/replace-brokers` or because
+/// its node is gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Replacing {
-    /// Its id.
+    /// Broker id.
     pub broker: i32,
-    /// Generation of its data directory before; empty where that was not known.
+    /// Generation of the broker's previous data directory. Empty if unknown.
     #[serde(default)]
     pub generation: String,
-    /// Uids of the PersistentVolumeClaims that go.
+    /// UIDs of the PersistentVolumeClaims to delete.
     #[serde(default)]
     pub claims: Vec<String>,
-    /// The node that is gone with those volumes; left out where the annotation asks for it.
+    /// The node that was lost with those volumes. Absent if the annotation requested the replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_node: Option<String>,
 }
 
-/// One address of the cluster.
+/// The address of one listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerStatus {
     /// Name of the listener.
     pub name: String,
-    /// What clients take as bootstrap.servers.
+    /// The value for the clients' bootstrap.servers.
     pub bootstrap_servers: String,
-    /// Certificates that clients trust the brokers by, in PEM, where connections are encrypted.
+    /// PEM certificates for clients to trust, if the listener uses TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<String>,
-    /// What clients of librdkafka take as sasl.oauthbearer.token.endpoint.url, where they log in with a token.
+    /// The value for librdkafka's sasl.oauthbearer.token.endpoint.url, if the listener uses token
+    /// authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_endpoint: Option<String>,
 }
@@ -393,10 +405,10 @@ pub struct ListenerStatus {
 pub struct MissingTopic {
     /// The topic's id.
     pub topic_id: String,
-    /// How many of its partitions are known.
+    /// Number of known partitions.
     pub partitions: i32,
     /// When it was found missing.
     pub since: Time,
-    /// When its data goes if no KafkaTopic adopts it.
+    /// When its data is deleted unless a KafkaTopic adopts it.
     pub keep_until: Time,
 }

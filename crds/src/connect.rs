@@ -1,4 +1,4 @@
-//! KafkaConnect: workers of Apache Kafka Connect, shaped as users of Strimzi know them.
+//! The KafkaConnect resource: Apache Kafka Connect workers. The fields follow Strimzi's.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -18,7 +18,7 @@ use crate::user::AclRule;
 /// Label on every object of a KafkaConnect: its name.
 pub const CONNECT: &str = "milena.dev/connect";
 
-/// What the user wants of a group of workers.
+/// The desired state of a Kafka Connect cluster.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -45,13 +45,13 @@ pub const CONNECT: &str = "milena.dev/connect";
         name = "Workers",
         type_ = "integer",
         json_path = ".status.readyReplicas",
-        description = "Workers that serve"
+        description = "Ready workers"
     ),
     printcolumn(
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether all workers serve as the spec says"
+        description = "Whether all workers are ready and match the spec"
     ),
     printcolumn(
         name = "Reason",
@@ -67,26 +67,28 @@ pub struct KafkaConnectSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub cluster: Option<String>,
-    /// Instead of cluster: host:port of brokers of any Kafka. config then says how workers encrypt and log in.
+    /// Alternative to cluster: host:port list of any Kafka cluster. Set TLS and authentication in config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 4096))]
     pub bootstrap_servers: Option<String>,
-    /// The listener of the KafkaCluster at which workers connect. Left out: one inside Kubernetes, with a login if there is one.
+    /// The KafkaCluster listener that workers connect to. Default: an internal listener, preferably one with
+    /// authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
-    /// The KafkaUser in this namespace as which workers log in. Left out: the operator makes <name>-connect where one is needed.
+    /// The KafkaUser in this namespace that workers authenticate as. Default: <name>-connect, which the
+    /// operator creates if needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user: Option<String>,
-    /// What the KafkaUser <name>-connect may do beyond what workers need for themselves, as in a KafkaUser. Left out: read,
-    /// write and make all topics, and use all groups.
+    /// ACLs of the KafkaUser <name>-connect in addition to those that the workers themselves need. Default:
+    /// read, write and create all topics, and use all groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acls: Option<Vec<AclRule>>,
     /// An image with Apache Kafka Connect, Java and a shell: Apache Kafka's, Strimzi's, Debezium's, Confluent's, or one built on these.
     #[schemars(length(min = 1, max = 1024))]
     pub image: String,
-    /// How many workers run.
+    /// Number of workers.
     #[serde(default = "one_worker")]
     #[schemars(range(min = 0, max = 1000))]
     pub replicas: i32,
@@ -94,11 +96,12 @@ pub struct KafkaConnectSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub plugins: Vec<Plugin>,
-    /// The workers' group. Left out: <name>-connect, behind "<namespace>." where the cluster is in another namespace.
+    /// The workers' group id. Default: <name>-connect, prefixed with "<namespace>." if the cluster is in
+    /// another namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 240))]
     pub group_id: Option<String>,
-    /// The topic with the connectors' settings. Left out: <groupId>-configs.
+    /// The topic that stores connector configs. Default: <groupId>-configs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249))]
     pub config_storage_topic: Option<String>,
@@ -110,23 +113,25 @@ pub struct KafkaConnectSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249))]
     pub status_storage_topic: Option<String>,
-    /// Worker settings under Kafka Connect's own names. ${secrets:NAME:KEY} stands for a key of a Secret in this namespace.
-    /// Workers restart one by one for a change.
+    /// Worker configuration, with Kafka Connect's config keys. ${secrets:NAME:KEY} refers to a key of a
+    /// Secret in this namespace. A change causes a rolling restart.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, Setting>,
-    /// Options of the JVM, for example -Xmx2g. The heap is otherwise 70% of the memory limit, or 1 GB without a limit.
+    /// JVM options, for example -Xmx2g. The default heap is 70% of the memory limit, or 1 GB without a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jvm_options: Vec<String>,
-    /// Log levels by logger, for example io.debezium: DEBUG. That of root is INFO unless it is set here.
+    /// Log levels by logger, for example io.debezium: DEBUG. The root logger defaults to INFO.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub loggers: BTreeMap<String, String>,
-    /// CPU and memory of each worker, as in a container's resources. Left out: it requests 100m and 512Mi, and has no limits.
+    /// CPU and memory of each worker, as in a container's resources. Default: requests of 100m and 512Mi, no
+    /// limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<PodPart>,
-    /// Pods that may reach the workers' REST interface beside the operator, as in `from` of a NetworkPolicy.
+    /// Peers that may reach the workers' REST API in addition to the operator, as in a NetworkPolicy's
+    /// `from`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub network_policy_peers: Vec<PodPart>,
-    /// Where the workers' pods run and what they carry.
+    /// Scheduling and customization of the worker pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<WorkerPod>,
 }
@@ -135,10 +140,10 @@ fn one_worker() -> i32 {
     1
 }
 
-/// Classes that are loaded together, and apart from those of other plugins.
+/// A Kafka Connect plugin. Its classes are loaded together, isolated from other plugins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Plugin {
-    /// Its name.
+    /// Name of the plugin.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"))]
     pub name: String,
     /// The images with its jars.
@@ -156,11 +161,12 @@ pub struct Artifact {
     /// The image.
     #[schemars(length(min = 1, max = 1024))]
     pub reference: String,
-    /// The folder in the image that has the jars. Left out: the whole image, which only the type image can take.
+    /// The directory in the image that contains the jars. Default: the whole image, which only type image
+    /// supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub path: Option<String>,
-    /// When the image is pulled.
+    /// Image pull policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Always", "IfNotPresent", "Never"]))]
     pub pull_policy: Option<String>,
@@ -170,14 +176,14 @@ pub struct Artifact {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ArtifactType {
-    /// It is mounted, where Kubernetes has image volumes.
+    /// Mounts the image. Requires Kubernetes image volumes.
     #[default]
     Image,
-    /// An init container copies them with the image's own `cp`, in any Kubernetes.
+    /// Copies the files in an init container, with the image's own `cp`. Works in any Kubernetes version.
     Copy,
 }
 
-/// Where the workers' pods run and what they carry, in Kubernetes' own forms.
+/// Scheduling and customization of the worker pods, in Kubernetes' formats.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkerPod {
@@ -196,26 +202,26 @@ pub struct WorkerPod {
     /// Affinity of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub affinity: Option<PodPart>,
-    /// How the pods spread over the cluster.
+    /// Topology spread constraints.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topology_spread_constraints: Vec<PodPart>,
     /// Priority class of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
-    /// The pods' ServiceAccount. Left out: <name>-connect, which the operator makes.
+    /// The pods' ServiceAccount. Default: <name>-connect, which the operator creates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_account_name: Option<String>,
-    /// When the workers' image is pulled.
+    /// Pull policy of the worker image.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Always", "IfNotPresent", "Never"]))]
     pub image_pull_policy: Option<String>,
-    /// Secrets with which images are pulled, each as {name: …}.
+    /// Secrets for pulling images, each as {name: …}.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub image_pull_secrets: Vec<PodPart>,
     /// The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodPart>,
-    /// The securityContext of the worker's container, laid over the operator's.
+    /// The worker container's securityContext, merged over the operator's defaults.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_security_context: Option<PodPart>,
     /// Environment variables of the worker, as in a container's env.
@@ -224,24 +230,24 @@ pub struct WorkerPod {
     /// Further volumes, as in a pod's volumes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<PodPart>,
-    /// Where the worker's container has them, as in a container's volumeMounts.
+    /// Additional mounts of the worker container, as in a container's volumeMounts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volume_mounts: Vec<PodPart>,
-    /// Containers that run beside the worker.
+    /// Sidecar containers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<PodPart>,
-    /// Containers that run before the worker.
+    /// Init containers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub init_containers: Vec<PodPart>,
 }
 
-/// The value of a setting of a worker or a connector, in any form that YAML has.
+/// A worker or connector config value of any YAML type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Setting(pub Value);
 
 impl Setting {
-    /// The value as Kafka Connect reads it: a list has commas, and a map is JSON.
+    /// Returns the value in Kafka Connect's format: lists are comma-separated, and maps are JSON.
     #[must_use]
     pub fn text(&self) -> String {
         let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -269,11 +275,11 @@ impl JsonSchema for Setting {
     }
 }
 
-/// What the operator sees of the workers.
+/// The observed state of the workers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KafkaConnectStatus {
-    /// Conditions; the one of type Ready says whether all workers serve as the spec says, and if not what to do.
+    /// Conditions. Ready reports whether all workers are ready and match the spec and, if not, what to do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -282,18 +288,18 @@ pub struct KafkaConnectStatus {
     pub observed_generation: Option<i64>,
     /// Workers that have a pod.
     pub replicas: i32,
-    /// Workers that serve.
+    /// Ready workers.
     pub ready_replicas: i32,
     /// Label selector of the workers' pods, for the scale subresource.
     pub selector: String,
-    /// The workers' REST interface.
+    /// URL of the workers' REST API.
     pub url: String,
-    /// The connector classes that workers have.
+    /// Connector classes available on the workers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub connector_plugins: Vec<ConnectorPlugin>,
 }
 
-/// A class that a KafkaConnector can name.
+/// A connector class that a KafkaConnector can use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConnectorPlugin {
@@ -302,7 +308,7 @@ pub struct ConnectorPlugin {
     /// source or sink.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its version.
+    /// Version of the class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }

@@ -13,16 +13,16 @@ use crate::cluster::PodPart;
 use crate::connect::Setting;
 use crate::topic::requests::{CarriedOut, Remembers};
 
-/// Annotation of a KafkaConnector, with any text: the connector and its tasks restart.
+/// KafkaConnector annotation, with any value: restarts the connector and its tasks.
 pub const RESTART: &str = "milena.dev/restart";
-/// Annotation of a KafkaConnector: the number of a task that is to restart.
+/// KafkaConnector annotation: the id of a task to restart.
 pub const RESTART_TASK: &str = "milena.dev/restart-task";
-/// Annotation of a KafkaConnector, with any text: the connector forgets its offsets.
+/// KafkaConnector annotation, with any value: resets the connector's offsets.
 pub const RESET_OFFSETS: &str = "milena.dev/reset-offsets";
-/// Annotation of a KafkaConnector: offsets to go on from, as JSON in the form of `status.offsets`.
+/// KafkaConnector annotation: offsets to resume from, as JSON in the format of `status.offsets`.
 pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
 
-/// What the user wants of a connector.
+/// The desired state of a connector.
 #[derive(CustomResource, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -45,19 +45,19 @@ pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether it and its tasks are as the spec says"
+        description = "Whether the connector and its tasks match the spec"
     ),
     printcolumn(
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "How it fares, in one word"
+        description = "Reason of the Ready condition"
     ),
     printcolumn(
         name = "Tasks",
         type_ = "integer",
         json_path = ".status.runningTasks",
-        description = "Tasks that run"
+        description = "Running tasks"
     ),
     printcolumn(
         name = "Lag",
@@ -69,13 +69,13 @@ pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
         name = "Restarts",
         type_ = "integer",
         json_path = ".status.restarts",
-        description = "Restarts since it last ran well"
+        description = "Restarts since it was last healthy"
     ),
     printcolumn(
         name = "Class",
         type_ = "string",
         json_path = ".spec.class",
-        description = "Its class",
+        description = "Connector class",
         priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
@@ -88,35 +88,36 @@ pub struct KafkaConnectorSpec {
     /// The connector's class: one of status.connectorPlugins of the KafkaConnect.
     #[schemars(length(min = 1, max = 1024))]
     pub class: String,
-    /// The version of the class, where workers have several (Kafka 4.1 and newer).
+    /// Version of the class, if workers have several (Kafka 4.1 and newer).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub version: Option<String>,
-    /// Most tasks that it may have. Left out: one.
+    /// Maximum number of tasks. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub tasks_max: Option<i32>,
-    /// The connector's settings. ${secrets:NAME:KEY} stands for a key of a Secret in this namespace.
+    /// Connector configuration. ${secrets:NAME:KEY} refers to a key of a Secret in this namespace.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, Setting>,
-    /// Whether it runs. Paused tasks keep their connections; a stopped connector has no tasks.
+    /// Desired run state. Paused tasks keep their connections; a stopped connector has no tasks.
     #[serde(default)]
     pub state: ConnectorState,
-    /// Whether what has failed is restarted. Left out: it is, with growing pauses and without end.
+    /// Automatic restart of a failed connector or task. Default: enabled, with increasing backoff and no
+    /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_restart: Option<AutoRestart>,
 }
 
-/// Whether a connector runs.
+/// The desired run state of a connector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConnectorState {
-    /// It moves records.
+    /// The connector processes records.
     #[default]
     Running,
-    /// Its tasks wait.
+    /// The tasks are paused.
     Paused,
-    /// It has no tasks.
+    /// The connector has no tasks.
     Stopped,
 }
 
@@ -124,10 +125,10 @@ pub enum ConnectorState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AutoRestart {
-    /// With false it stays as it is.
+    /// Whether failed connectors and tasks are restarted.
     #[serde(default = "enabled")]
     pub enabled: bool,
-    /// After so many restarts in a row it stays as it is. Left out: no limit.
+    /// Maximum number of consecutive restarts. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub max_restarts: Option<i32>,
@@ -137,11 +138,11 @@ fn enabled() -> bool {
     true
 }
 
-/// What the operator sees of a connector.
+/// The observed state of a connector.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KafkaConnectorStatus {
-    /// Conditions; the one of type Ready says whether connector and tasks are as the spec says, and if not why.
+    /// Conditions. Ready reports whether the connector and its tasks match the spec and, if not, why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -151,10 +152,10 @@ pub struct KafkaConnectorStatus {
     /// source or sink.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// The state of the connector itself, as Kafka Connect says it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.
+    /// The state of the connector itself, as Kafka Connect reports it: RUNNING, PAUSED, STOPPED, FAILED, UNASSIGNED, RESTARTING.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// Tasks that run.
+    /// Number of running tasks.
     pub running_tasks: i32,
     /// Its first 200 tasks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -162,18 +163,18 @@ pub struct KafkaConnectorStatus {
     /// The first 200 topics that it has used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<String>,
-    /// Its committed offsets, each with partition and offset as the connector defines them; up to 32 KB of them.
+    /// Committed offsets, each with partition and offset in the connector's own format. Limited to 32 KB.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<PodPart>,
-    /// Of a sink on a KafkaCluster: records behind its committed offsets.
+    /// For a sink on a KafkaCluster: consumer lag in records, based on committed offsets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
-    /// How often the operator has restarted it since it last ran well, or since its spec changed.
+    /// Automatic restarts since the connector was last healthy or its spec changed.
     pub restarts: i32,
-    /// When it did so last.
+    /// Time of the last automatic restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_restart: Option<Time>,
-    /// When it does so next.
+    /// Time of the next automatic restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_restart: Option<Time>,
     /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
@@ -182,13 +183,13 @@ pub struct KafkaConnectorStatus {
     pub carried_out: CarriedOut,
 }
 
-/// How one task fares.
+/// The status of one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TaskStatus {
-    /// Its number.
+    /// Task id.
     pub id: i32,
-    /// Its state, as Kafka Connect says it.
+    /// State of the task, as Kafka Connect reports it.
     pub state: String,
     /// The pod in which it runs.
     pub worker: String,

@@ -1,15 +1,15 @@
-//! What users' passwords are checked against. Each user has an entry in the Secret [`crate::names::credentials_secret`],
-//! which the operator and brokers write entry by entry.
+//! SCRAM credentials of users. Each user has an entry in the Secret [`crate::names::credentials_secret`]. The
+//! operator and brokers update the entries individually.
 
 use serde::{Deserialize, Serialize};
 
-/// Longest key of a Secret.
+/// Maximum length of a Secret key.
 const MAX_KEY: usize = 253;
 
-/// The entry of one user: it verifies a password, and does not contain it (RFC 5802).
+/// One user's entry. It can verify the password but does not contain it (RFC 5802).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserCredentials {
-    /// Kafka's name of the user.
+    /// Kafka user name.
     pub user: String,
     /// For SCRAM-SHA-256.
     #[serde(rename = "SCRAM-SHA-256", default, skip_serializing_if = "Option::is_none")]
@@ -17,35 +17,36 @@ pub struct UserCredentials {
     /// For SCRAM-SHA-512.
     #[serde(rename = "SCRAM-SHA-512", default, skip_serializing_if = "Option::is_none")]
     pub sha512: Option<ScramCredential>,
-    /// The Secret with the password and its version, where the operator made the entry from one: `alice/4711`. An entry that a
-    /// broker wrote for kafka-configs.sh has none, and the operator leaves it alone.
+    /// Name and version of the password Secret from which the operator derived the entry, such as
+    /// `alice/4711`. `None` if a broker wrote the entry for kafka-configs.sh; the operator does not touch
+    /// such entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
 
-/// What one password is checked against by one mechanism. Bytes are in Base64.
+/// The verifier of one password for one SCRAM mechanism. Bytes are Base64-encoded.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScramCredential {
-    /// How often the password is hashed.
+    /// Number of hash iterations.
     pub iterations: i32,
-    /// What it is hashed with.
+    /// The salt.
     pub salt: String,
-    /// Verifies the client.
+    /// The key that verifies the client's proof.
     pub stored_key: String,
-    /// Proves the server.
+    /// The key that authenticates the server to the client.
     pub server_key: String,
 }
 
 impl std::fmt::Debug for ScramCredential {
-    /// Without the keys: logs are read by many.
+    /// Omits the keys so that they cannot leak into logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
     }
 }
 
-/// The key of a user's entry: the user's name, with `_` and two hex digits for each byte that a Secret's key cannot have.
-/// None where that is too long for one.
+/// Returns the Secret key of a user's entry, or `None` if it would be empty or too long. Bytes other than
+/// letters, digits and `-` are escaped as `_` and 2 hex digits.
 #[must_use]
 pub fn entry_key(user: &str) -> Option<String> {
     let mut key = String::with_capacity(user.len());
@@ -64,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_user_has_a_key_of_his_own() {
+    fn entry_keys_are_unique_per_user() {
         assert_eq!(entry_key("alice-2").as_deref(), Some("alice-2"));
         assert_eq!(entry_key("CN=Zoë.b").as_deref(), Some("CN_3dZo_c3_ab_2eb"));
         assert_ne!(entry_key("a_3db"), entry_key("a=b"));

@@ -1,5 +1,5 @@
-//! A topic whose KafkaTopic was deleted and that can be brought back: one text in KafkaPartitions, in the place of the states
-//! of its partitions.
+//! Soft-deleted topics. In KafkaPartitions, one serialized record replaces the partition states of such a
+//! topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::settings::{Config, broker_setting};
 use crate::{ConfigValue, KafkaTopicSpec, names};
 
-/// How long deleted topics can be brought back, as the settings of a cluster say.
+/// Returns how long soft-deleted topics can be restored under the cluster's `config`.
 #[must_use]
 pub fn kept_for(config: &Config) -> SignedDuration {
     let name = "milena.deleted.topics.retention.ms";
@@ -19,61 +19,61 @@ pub fn kept_for(config: &Config) -> SignedDuration {
     SignedDuration::from_millis(value.and_then(|value| value.trim().parse().ok()).unwrap_or_default())
 }
 
-/// What a KafkaTopic said that was deleted, and the states that its partitions had.
+/// The spec and partition states of a soft-deleted topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletedTopic {
     /// Name of the KafkaTopic.
     pub object: String,
-    /// Its uid, which tells one deletion from another.
+    /// UID of the KafkaTopic, which distinguishes deletions of the same topic.
     #[serde(default)]
     pub uid: Uuid,
-    /// When its deletion was seen.
+    /// When the deletion was observed.
     pub deleted: Time,
-    /// Its specification.
+    /// Spec of the KafkaTopic.
     pub spec: KafkaTopicSpec,
-    /// Which partitions had a number of replicas of their own, as [`crate::own::OwnReplicas`] writes them.
+    /// Partitions with a custom replica count, in the format of [`crate::own::OwnReplicas`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_replicas: Option<String>,
-    /// Which partitions never moved for load, as [`crate::balance::Pinned`] writes them.
+    /// Partitions excluded from load balancing, in the format of [`crate::balance::Pinned`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<String>,
     /// Its [`names::MIRROR_OF`] annotation, if it was cut over. The annotation keeps mirrors from claiming it (rule 15).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut_over_from: Option<String>,
-    /// How many partitions it had, in all objects.
+    /// Partition count across all KafkaPartitions objects.
     pub count: i32,
-    /// The states of those in this object.
+    /// States of the partitions in this object.
     #[serde(default)]
     pub partitions: BTreeMap<i32, String>,
-    /// Those whose newest state was not known (rule 13).
+    /// Held partitions, whose newest state was unknown (rule 13).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held: BTreeSet<i32>,
-    /// They are held because their object was made from a copy.
+    /// Whether they are held because their object was created from a copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
 }
 
 impl DeletedTopic {
-    /// What a text says; none where it cannot be read.
+    /// Parses a record. Returns `None` if it is invalid.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
 
-    /// The text; none where it cannot be written.
+    /// Serializes the record. Returns `None` on failure.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         serde_json::to_string(self).ok()
     }
 
-    /// Kafka's name of the topic.
+    /// Returns the Kafka topic name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.spec.topic_name.as_deref().unwrap_or(&self.object)
     }
 
-    /// The annotations of a KafkaTopic that brings it back.
+    /// Returns the annotations for a KafkaTopic that restores this topic.
     #[must_use]
     pub fn annotations(&self, topic: Uuid) -> BTreeMap<String, String> {
         let id = (names::TOPIC_ID.to_owned(), topic.as_hyphenated().to_string());
@@ -84,16 +84,18 @@ impl DeletedTopic {
     }
 }
 
-/// Deletions that are for good, by topic id with the uid of the KafkaTopic that went: `<topic id>=<uid>` with commas between
-/// them. A broker names them in its Lease, where a client has deleted a topic, or a disk needs the room.
+/// Deletions that skip the soft-delete period: the KafkaTopic's UID by topic id. A broker lists them in its
+/// Lease when a client deletes a topic or a disk needs the space.
+///
+/// Text form: comma-separated `<topic id>=<uid>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForGood(pub BTreeMap<Uuid, Uuid>);
 
 impl ForGood {
-    /// So many are named at a time: a Lease is written with each renewal.
+    /// Maximum number of listed deletions. It is limited because every renewal rewrites the Lease.
     pub const MOST: usize = 300;
 
-    /// Whether that deletion is one of them.
+    /// Returns whether this deletion is listed.
     #[must_use]
     pub fn contains(&self, topic: Uuid, uid: Uuid) -> bool {
         self.0.get(&topic) == Some(&uid)
@@ -113,7 +115,7 @@ impl std::fmt::Display for ForGood {
 impl std::str::FromStr for ForGood {
     type Err = std::convert::Infallible;
 
-    /// What cannot be read is not there: that topic is kept.
+    /// Skips invalid entries, so their topics stay soft-deleted.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let read = |text: &str| {
             let (topic, uid) = text.split_once('=')?;
@@ -128,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deleted_topic_reads_back() {
+    fn deleted_topic_round_trips() {
         let id = Uuid::from_u128(7);
         let spec: KafkaTopicSpec =
             serde_json::from_str(r#"{"cluster": "demo", "topicName": "Orders.v1", "partitions": 2}"#)
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn deletions_for_good_read_back() {
+    fn permanent_deletions_round_trip() {
         let all = ForGood((0..1000).map(|id| (Uuid::from_u128(id), Uuid::from_u128(id + 1))).collect());
         let read: ForGood = all.to_string().parse().unwrap();
         assert_eq!(read.0.len(), ForGood::MOST);

@@ -1,8 +1,8 @@
-//! Elections that are asked for, as the annotation `milena.dev/elect-leaders` of a KafkaTopic says it.
+//! Leader elections requested through the KafkaTopic annotation `milena.dev/elect-leaders`.
 //!
-//! Text form `preferred:0@3,unclean:5`: which kind, which partition, and, where it is given, the leader epoch in which
-//! it was asked for. In another leader epoch the election is held already, or is no longer what was asked for. What follows `#`
-//! tells one request from another (see [`crate::topic::requests`]).
+//! Text form `preferred:0@3,unclean:5`: the election type, the partition and, optionally, the leader epoch at
+//! the time of the request. In any other leader epoch, the request is done or obsolete. A `#` suffix
+//! distinguishes repeated requests (see [`crate::topic::requests`]).
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,33 +10,33 @@ use std::str::FromStr;
 use crate::topic::MAX_PARTITIONS;
 use crate::topic::requests::plain;
 
-/// Most elections in one annotation.
+/// Maximum number of elections in one annotation.
 pub const MAX_WISHES: usize = 10_000;
 
-/// What is wanted of an election: Kafka's election types (KIP-460).
+/// Kafka's election types (KIP-460).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ElectionType {
-    /// The first replica is to lead, if it is in sync.
+    /// Elects the first replica if it is in sync.
     Preferred,
-    /// A replica is to lead a partition without a leader, even if records are lost.
+    /// Elects a leader for an offline partition, even if that loses records.
     Unclean,
 }
 
-/// One election that is asked for.
+/// A request for one leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wish {
-    /// What is wanted.
+    /// Election type.
     pub kind: ElectionType,
     /// Number of the partition.
     pub partition: i32,
-    /// The leader epoch in which it is wanted; `None` for whichever it is.
+    /// The leader epoch that the request applies to, or `None` for any.
     pub leader_epoch: Option<i32>,
 }
 
-/// A text that asks for no election.
+/// The error for an invalid election request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{0}' is no election: write preferred:PARTITION or unclean:PARTITION, with commas between them, at most \
+    "invalid election '{0}': expected comma-separated preferred:PARTITION or unclean:PARTITION entries, at most \
      {MAX_WISHES}"
 )]
 pub struct InvalidWish(String);
@@ -74,17 +74,17 @@ impl FromStr for Wish {
     }
 }
 
-/// The elections that an annotation asks for.
+/// Parses the annotation value.
 ///
 /// # Errors
-/// The first part that asks for none.
+/// Returns the first invalid entry.
 pub fn parse(text: &str) -> Result<Vec<Wish>, InvalidWish> {
     let wishes: Result<Vec<Wish>, _> = text.split(',').take(MAX_WISHES + 1).map(str::parse).collect();
     let wishes = wishes?;
     if wishes.len() > MAX_WISHES { Err(InvalidWish(format!("more than {MAX_WISHES}"))) } else { Ok(wishes) }
 }
 
-/// The annotation that asks for these elections.
+/// Formats the requests as an annotation value.
 pub fn text<'a>(wishes: impl IntoIterator<Item = &'a Wish>) -> String {
     wishes.into_iter().map(Wish::to_string).collect::<Vec<_>>().join(",")
 }
@@ -94,19 +94,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn text_round_trips() {
         let wishes = [
             Wish { kind: ElectionType::Preferred, partition: 0, leader_epoch: Some(3) },
             Wish { kind: ElectionType::Unclean, partition: 9999, leader_epoch: None },
         ];
         assert_eq!(text(&wishes), "preferred:0@3,unclean:9999");
         assert_eq!(parse(&text(&wishes)).unwrap(), wishes);
-        assert_eq!(parse(" unclean:1 , preferred:2").unwrap().len(), 2, "as people write it");
+        assert_eq!(parse(" unclean:1 , preferred:2").unwrap().len(), 2, "whitespace is allowed");
         assert_eq!(parse("unclean:1#2").unwrap(), parse("unclean:1").unwrap());
     }
 
     #[test]
-    fn what_is_no_election_is_refused() {
+    fn invalid_requests_are_rejected() {
         for text in
             ["", "clean:0", "unclean", "unclean:", "unclean:-1", "unclean:10000", "unclean:0@x", "unclean:0,"]
         {

@@ -1,7 +1,14 @@
-//! The contract of Milena: custom resources, partition state, settings, and the YAML generated from them.
+//! Milena's API types: custom resources, partition state, config tables, and the CRDs generated from them.
 //!
-//! Everything here is plain data and pure functions: the operator, the brokers and the embedded mode read
-//! the same types, and what the API server refuses is generated from the same tables that they check with.
+//! - [`KafkaCluster`], [`KafkaTopic`], [`KafkaUser`] and the other resources are what users write.
+//! - [`partition::PartitionState`] is the leader, epochs and ISR of a partition, with its legal transitions.
+//!   It is stored in [`KafkaPartitions`].
+//! - [`settings`] defines and validates broker, topic and group configs.
+//! - [`names`] has the labels, annotations and object names that the operator and brokers share.
+//!
+//! The crate has only plain data and pure functions. The operator, the brokers and standalone mode use the
+//! same types, and the API server's validation is generated from the same tables that they validate with. Doc
+//! comments on resource fields become the CRD descriptions.
 
 pub mod balance;
 pub mod cluster;

@@ -1,93 +1,94 @@
-//! Where clients connect: `spec.listeners` of a KafkaCluster, shaped as users of Strimzi know it, and what brokers are told
-//! of them.
+//! Client listeners: `spec.listeners` of a KafkaCluster, whose fields follow Strimzi's, and the resolved form
+//! that brokers receive.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// An address of every broker, under which clients connect in one way.
+/// An endpoint on every broker, with its own encryption and authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Listener {
-    /// Its name: lower-case letters and digits.
+    /// Name of the listener: lowercase letters and digits.
     #[schemars(length(min = 1, max = 11), regex(pattern = "^[a-z0-9]+$"))]
     pub name: String,
-    /// The port inside the cluster. Each listener has its own.
+    /// Port inside the Kubernetes cluster. Must be unique among the listeners.
     #[schemars(range(min = 1024, max = 65535))]
     pub port: u16,
-    /// From where clients reach it.
+    /// How the listener is exposed.
     #[serde(rename = "type", default)]
     pub kind: ListenerType,
-    /// Whether connections are encrypted.
+    /// Whether connections use TLS.
     #[serde(default)]
     pub tls: bool,
-    /// How clients say who they are. Left out: they are anonymous.
+    /// How clients authenticate. If omitted, clients are anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<ListenerAuthentication>,
-    /// Certificates and addresses of its own.
+    /// Custom certificates and addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<ListenerConfiguration>,
 }
 
-/// From where clients reach a listener.
+/// How a listener is exposed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ListenerType {
-    /// From inside the Kubernetes cluster.
+    /// Inside the Kubernetes cluster only.
     #[default]
     Internal,
-    /// From outside, at a port of every node for each broker.
+    /// Externally, through one node port per broker.
     NodePort,
-    /// From outside, through one load balancer with a port for each broker.
+    /// Externally, through one load balancer with a port per broker.
     LoadBalancer,
 }
 
-/// How clients say who they are.
+/// How clients authenticate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerAuthentication {
-    /// The way.
+    /// Authentication mechanism.
     #[serde(rename = "type")]
     pub kind: AuthenticationType,
-    /// serviceaccount, oauth: the audience that a token must have. Left out: `milena`; a token of oauth that names none is taken
-    /// then, too.
+    /// serviceaccount, oauth: the required token audience. Default: `milena`; oauth then also accepts tokens
+    /// without an audience.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub audience: Option<String>,
-    /// oauth: who issues the tokens. The issuer's keys are found from there (OpenID Connect Discovery).
+    /// oauth: the token issuer. Its keys are found through OpenID Connect Discovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub valid_issuer_uri: Option<String>,
-    /// oauth: where the issuer's keys are, where it does not tell.
+    /// oauth: the JWKS URL, for issuers without discovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub jwks_endpoint_uri: Option<String>,
-    /// oauth: the claim with the user's name. Left out: `sub`.
+    /// oauth: the claim that contains the user name. Default: `sub`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub user_name_claim: Option<String>,
-    /// oauth: certificates that the issuer's HTTPS endpoint is trusted by. Left out: those that every machine has. tls:
-    /// authorities of clients, besides the cluster's own.
+    /// oauth: certificates to trust for the issuer's HTTPS endpoint. Default: the standard root CAs. tls:
+    /// client CAs to trust in addition to the cluster's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub tls_trusted_certificates: Vec<CertificateSecret>,
-    /// tls: rules by which a certificate's subject becomes the user's name (ssl.principal.mapping.rules).
+    /// tls: rules that map a certificate's subject to a user name (ssl.principal.mapping.rules).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 8192))]
     pub principal_mapping_rules: Option<String>,
-    /// plain, serviceaccount, oauth: whether passwords and tokens may be sent without `tls`, where everybody on their way can
-    /// read them.
+    /// plain, serviceaccount, oauth: allows passwords and tokens without `tls`. Anyone on the network path
+    /// can then read them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_plain_text: bool,
-    /// After so many seconds a client has to log in again (connections.max.reauth.ms); with tokens it has to when they end.
+    /// Seconds after which a client must re-authenticate (connections.max.reauth.ms). It also must when its
+    /// token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_seconds_without_reauthentication: Option<i32>,
 }
 
 impl ListenerAuthentication {
-    /// In that way, with nothing else said.
+    /// Creates the configuration for a mechanism, with default options.
     pub fn by(kind: AuthenticationType) -> Self {
         Self {
             kind,
@@ -103,22 +104,22 @@ impl ListenerAuthentication {
     }
 }
 
-/// A way to say who one is.
+/// An authentication mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AuthenticationType {
-    /// The token of a Kubernetes ServiceAccount, by SASL/OAUTHBEARER.
+    /// SASL/OAUTHBEARER with a Kubernetes ServiceAccount token.
     #[serde(rename = "serviceaccount")]
     ServiceAccount,
-    /// A token of another issuer, by SASL/OAUTHBEARER.
+    /// SASL/OAUTHBEARER with a token from another issuer.
     #[serde(rename = "oauth")]
     OAuth,
-    /// A password that is never sent, by SASL/SCRAM-SHA-512.
+    /// SASL/SCRAM-SHA-512. The password is never sent.
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
-    /// A password that is never sent, by SASL/SCRAM-SHA-256.
+    /// SASL/SCRAM-SHA-256. The password is never sent.
     #[serde(rename = "scram-sha-256")]
     ScramSha256,
-    /// A password, by SASL/PLAIN: with TLS alone.
+    /// SASL/PLAIN. Requires TLS.
     #[serde(rename = "plain")]
     Plain,
     /// A client certificate.
@@ -130,53 +131,53 @@ pub enum AuthenticationType {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerConfiguration {
-    /// The brokers' certificate and key, for example of cert-manager. Left out: one of the cluster's own authority, whose
-    /// certificate is in the ConfigMap `<cluster>-ca`.
+    /// The brokers' certificate and key, for example from cert-manager. Default: a certificate from the
+    /// cluster CA, whose own certificate is in the ConfigMap `<cluster>-ca`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker_cert_chain_and_key: Option<CertificateAndKeySecret>,
-    /// Where clients begin.
+    /// Options for the bootstrap address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapOptions>,
-    /// Addresses of single brokers, where the operator cannot find them out.
+    /// Addresses of individual brokers, if the operator cannot discover them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
     pub brokers: Vec<BrokerAddress>,
-    /// loadbalancer: addresses from which clients may come, as `203.0.113.0/24`.
+    /// loadbalancer: CIDRs that clients may connect from, such as `203.0.113.0/24`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub load_balancer_source_ranges: Vec<String>,
-    /// loadbalancer: which controller makes the load balancer, for example service.k8s.aws/nlb.
+    /// loadbalancer: the load balancer class, for example service.k8s.aws/nlb.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
-    /// nodeport, loadbalancer: with Local brokers see the addresses of clients. A listener of type loadbalancer then has a
-    /// load balancer for each broker.
+    /// nodeport, loadbalancer: Local preserves client addresses. A loadbalancer listener then has one load
+    /// balancer per broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Cluster", "Local"]))]
     pub external_traffic_policy: Option<String>,
-    /// Whether its Services have addresses of both families.
+    /// Whether the listener's Services are dual-stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["SingleStack", "PreferDualStack", "RequireDualStack"]))]
     pub ip_family_policy: Option<String>,
-    /// Which families, the preferred one first: IPv4, IPv6.
+    /// IP families in order of preference: IPv4, IPv6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 2), inner(regex(pattern = "^IPv[46]$")))]
     pub ip_families: Vec<String>,
 }
 
-/// Where clients begin.
+/// Options for the bootstrap address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapOptions {
-    /// Further names and addresses that the brokers' certificate is to have.
+    /// Additional host names and IP addresses for the brokers' certificate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub alternative_names: Vec<String>,
-    /// nodeport: the node port of the first connection. Left out: Kubernetes chooses.
+    /// nodeport: the bootstrap node port. Default: assigned by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<u16>,
-    /// Annotations of the Service, by which load balancers are configured.
+    /// Annotations of the Service, for example to configure a load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
@@ -185,18 +186,18 @@ pub struct BootstrapOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerAddress {
-    /// Its id.
+    /// Broker id.
     #[schemars(range(min = 0))]
     pub broker: i32,
-    /// The host that clients are told.
+    /// The host advertised to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub advertised_host: Option<String>,
-    /// The port that clients are told.
+    /// The port advertised to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub advertised_port: Option<u16>,
-    /// nodeport: its node port. Left out: Kubernetes chooses.
+    /// nodeport: the broker's node port. Default: assigned by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<u16>,
@@ -209,7 +210,7 @@ pub struct CertificateSecret {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
-    /// Its key with the certificates, in PEM.
+    /// The Secret key that contains the PEM certificates.
     #[schemars(length(min = 1, max = 253))]
     pub certificate: String,
 }
@@ -221,17 +222,17 @@ pub struct CertificateAndKeySecret {
     /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
-    /// Its key with the certificate and those that lead to the authority, in PEM.
+    /// The Secret key that contains the PEM certificate chain.
     #[serde(default = "tls_crt")]
     #[schemars(length(min = 1, max = 253))]
     pub certificate: String,
-    /// Its key with the private key, in PEM.
+    /// The Secret key that contains the PEM private key.
     #[serde(default = "tls_key")]
     #[schemars(length(min = 1, max = 253))]
     pub key: String,
 }
 
-/// As cert-manager and `kubectl create secret tls` have it.
+/// Returns the key that cert-manager and `kubectl create secret tls` use.
 fn tls_crt() -> String {
     "tls.crt".to_owned()
 }
@@ -240,44 +241,47 @@ fn tls_key() -> String {
     "tls.key".to_owned()
 }
 
-/// The listeners with all that a broker needs to serve them. The operator writes it as JSON into the Secret
-/// [`crate::names::listeners_secret`]; brokers watch that, and take up a change while they run. Where `spec.listeners` is taken out
-/// again the Secret stays without the document: port 9092 in plain text is for that, and for clusters that never had listeners. A
-/// Secret that is missing otherwise was deleted by mistake, and is no reason to open anything.
+/// The resolved listeners. The operator writes them as JSON to the Secret [`crate::names::listeners_secret`].
+/// Brokers watch the Secret and apply changes without a restart.
+///
+/// If `spec.listeners` is removed, the Secret remains without this document. Brokers serve plaintext on port
+/// 9092 only in that case, or if the cluster never had listeners. A Secret that is missing for another reason
+/// was deleted by mistake, and must not open a port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServedListeners {
-    /// One each.
+    /// The listeners.
     pub listeners: Vec<ServedListener>,
 }
 
 /// Key of the Secret with the listeners as JSON.
 pub const LISTENERS_KEY: &str = "listeners.json";
 
-/// A listener with all that a broker needs to serve it.
+/// A listener with everything that a broker needs to serve it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServedListener {
-    /// Its name.
+    /// Name of the listener.
     pub name: String,
     /// The port on which brokers listen.
     pub port: u16,
-    /// How connections are encrypted, where they are.
+    /// TLS configuration, or `None` for plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ServerCertificate>,
-    /// How clients say who they are.
+    /// How clients authenticate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<ListenerAuthentication>,
-    /// oauth: the certificates of `tlsTrustedCertificates`, in PEM. Those of clients are in `tls`.
+    /// oauth: the PEM certificates of `tlsTrustedCertificates`. Client CAs are in `tls`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_authorities: Option<String>,
-    /// What clients are told as the address of each broker. One that is not there is told as the client reached it.
+    /// Advertised address by broker id. A broker without an entry is advertised at the address that the
+    /// client connected to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<i32, HostPort>,
 }
 
 impl ServedListener {
-    /// What Kafka's clients call the way to speak there (`security.protocol`).
+    /// Returns the `security.protocol` that clients must use.
     #[must_use]
     pub fn security_protocol(&self) -> &'static str {
         let has_sasl = self.authentication.as_ref().is_some_and(|way| way.kind != AuthenticationType::Tls);
@@ -290,7 +294,7 @@ impl ServedListener {
     }
 }
 
-/// What a broker shows who it is with.
+/// A broker's TLS certificate and key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerCertificate {
@@ -298,22 +302,22 @@ pub struct ServerCertificate {
     pub certificate: String,
     /// Private key in PEM.
     pub key: String,
-    /// Authorities that a client's certificate must come from, in PEM; none: clients are not asked for one.
+    /// PEM CAs for client certificates. If `None`, no client certificate is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_authorities: Option<String>,
 }
 
 impl std::fmt::Debug for ServerCertificate {
-    /// Without the key: logs are read by many.
+    /// Omits the key so that it cannot leak into logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ServerCertificate").field("certificate", &self.certificate).finish_non_exhaustive()
     }
 }
 
-/// An address as clients are told it.
+/// An advertised address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPort {
-    /// Host name or address; empty: the address by which the client has come.
+    /// Host name or IP address. Empty means the address that the client connected to.
     pub host: String,
     /// Port.
     pub port: u16,

@@ -1,4 +1,5 @@
-//! KafkaMirror: topics and groups of another Kafka cluster, the source, kept in step here until this cluster takes over.
+//! The KafkaMirror resource: mirrors topics and groups from another Kafka cluster (the source) until the
+//! cutover.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -23,7 +24,7 @@ pub use topics::{ClaimOutcome, Claims, ComparedPartition, PartitionSet, TopicsRe
 
 use crate::ConfigValue;
 
-/// What the user wants of a mirror.
+/// The desired state of a mirror.
 #[derive(CustomResource, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -35,7 +36,7 @@ use crate::ConfigValue;
     namespaced,
     status = "KafkaMirrorStatus",
     derive = "PartialEq",
-    doc = "Keeps topics and groups of another Kafka cluster in step with their offsets, and moves them here.",
+    doc = "Mirrors topics and groups from another Kafka cluster, preserving offsets, and cuts them over to this cluster.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -47,13 +48,13 @@ use crate::ConfigValue;
         name = "Serving",
         type_ = "string",
         json_path = ".status.serving",
-        description = "Which cluster takes records"
+        description = "Which cluster accepts writes"
     ),
     printcolumn(
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether it does what its spec says"
+        description = "Whether the mirror matches its spec"
     ),
     printcolumn(
         name = "Records-Behind",
@@ -65,7 +66,7 @@ use crate::ConfigValue;
         name = "Seconds-Behind",
         type_ = "integer",
         json_path = ".status.secondsBehind",
-        description = "Of the topic that is furthest behind"
+        description = "Lag of the topic that is furthest behind"
     ),
     printcolumn(
         name = "Reason",
@@ -77,13 +78,13 @@ use crate::ConfigValue;
         name = "Topics",
         type_ = "integer",
         json_path = ".status.topicCount",
-        description = "How many topics it has"
+        description = "Number of mirrored topics"
     ),
     printcolumn(
         name = "Furthest-Behind",
         type_ = "string",
         json_path = ".status.topics[0].name",
-        description = "The first of status.topics",
+        description = "Topic with the highest lag",
         priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
@@ -93,25 +94,27 @@ pub struct KafkaMirrorSpec {
     /// Name of the KafkaCluster, in this namespace.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
-    /// How the other cluster is reached.
+    /// Connection to the source cluster.
     pub source: MirrorSource,
-    /// Names of topics. `*` stands for any text, and a leading `!` leaves out. Kafka's internal topics are never mirrored.
+    /// Topics to mirror. `*` is a wildcard, and a leading `!` excludes. Kafka's internal topics are never
+    /// mirrored.
     #[serde(default = "Patterns::all")]
     pub topics: Patterns,
-    /// Groups whose offsets follow, and whose requests go to the source while it serves. Patterns as for topics.
+    /// Groups whose offsets are mirrored and whose requests are proxied to the source until the cutover.
+    /// Patterns as for topics.
     #[serde(default = "Patterns::all")]
     pub groups: Patterns,
-    /// Transactional ids whose requests go to the source while it serves. Patterns as for topics.
+    /// Transactional ids whose requests are proxied to the source until the cutover. Patterns as for topics.
     #[serde(default = "Patterns::all")]
     pub transactional_ids: Patterns,
-    /// Which cluster takes records. A change to Here is the cut.
+    /// Which cluster accepts writes. Changing it to Here starts the cutover.
     #[serde(default)]
     pub serving: Serving,
-    /// Most bytes a second that all brokers together fetch from the source. Left out: no limit.
+    /// Maximum bytes per second that all brokers combined fetch from the source. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub bytes_per_second: Option<i64>,
-    /// Whether what is written here after the cut is written to the source, too, so that it can serve again.
+    /// Whether writes after the cutover are copied back to the source, which makes a failback possible.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_source_in_step: bool,
     /// Failed checks that do not block a cutover or a failback, by the names in the conditions: a config key, `group/NAME` or
@@ -120,62 +123,63 @@ pub struct KafkaMirrorSpec {
     pub skip_checks: Patterns,
 }
 
-/// How the source is reached.
+/// Connection to the source cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MirrorSource {
-    /// host:port of some of its brokers, with commas between them.
+    /// Comma-separated host:port list of source brokers.
     #[schemars(length(min = 1, max = 4096))]
     pub bootstrap_servers: String,
-    /// Settings of Kafka's clients under their own names: security.protocol, sasl.mechanism and others.
+    /// Kafka client configuration, such as security.protocol and sasl.mechanism.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, ConfigValue>,
-    /// Secrets in this namespace; a later one goes before an earlier one. Keys that are read: ca.crt; tls.crt and tls.key,
-    /// or user.crt and user.key; username and password; sasl.jaas.config; client.properties.
+    /// Secrets in this namespace; later ones override earlier ones. Supported keys: ca.crt; tls.crt and
+    /// tls.key, or user.crt and user.key; username and password; sasl.jaas.config; client.properties.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
 }
 
-/// Which cluster takes records.
+/// Which cluster accepts writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Serving {
-    /// The other cluster. What applications send here is passed on to it.
+    /// The source cluster. Requests that applications send to this cluster are proxied to it.
     #[default]
     Source,
     /// This cluster.
     Here,
 }
 
-/// What the operator sees of a mirror.
+/// The observed state of a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KafkaMirrorStatus {
-    /// Conditions; the one of type Ready says whether the mirror does what its spec says, and if not what to do.
+    /// Conditions. Ready reports whether the mirror matches its spec and, if not, what to do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The generation of the spec that this status speaks of.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// How far a cut, or the way back, has come.
+    /// Progress of the cutover or failback.
     pub phase: Phase,
-    /// Which cluster takes records now.
+    /// Which cluster currently accepts writes.
     pub serving: Serving,
     /// Records that only the source has.
     pub records_behind: i64,
-    /// How long ago the topic that is furthest behind had all that the source had.
+    /// Seconds since the topic with the highest lag was last caught up.
     pub seconds_behind: i64,
-    /// How many topics the mirror has.
+    /// Number of mirrored topics.
     pub topic_count: i32,
-    /// The 200 topics that are furthest behind, in that order.
+    /// The 200 topics with the highest lag, highest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<MirroredTopic>,
-    /// After a cut without the source: what only the source may have, of the 200 topics that were furthest behind.
+    /// After a cutover without the source: records that may exist only there, for the 200 topics that had the
+    /// highest lag.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_be_missing: Vec<MissingRecords>,
 }
 
-/// Records of one topic that a cut without the source may have left there.
+/// Records of one topic that may be missing after a cutover without the source.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MissingRecords {
@@ -183,15 +187,16 @@ pub struct MissingRecords {
     pub topic: String,
     /// How many records are known to be missing.
     pub records: i64,
-    /// Whatever the source took after this time may be missing. Left out where no broker could say.
+    /// Records that the source accepted after this time may be missing. Absent if no broker knew the time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// The first offset that may be missing, by partition: 0:120,1:98. Left out where the status has no room for it.
+    /// The first offset that may be missing, by partition: 0:120,1:98. Omitted if the status would be too
+    /// large.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub from_offsets: String,
 }
 
-/// How far one topic is behind.
+/// The lag of one mirrored topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirroredTopic {
@@ -199,6 +204,6 @@ pub struct MirroredTopic {
     pub name: String,
     /// Records that only the source has.
     pub records_behind: i64,
-    /// How long ago it had all that the source had.
+    /// Seconds since the topic was last caught up.
     pub seconds_behind: i64,
 }

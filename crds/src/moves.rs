@@ -1,5 +1,4 @@
-//! Where partitions of a topic are to move: the text of an annotation of its KafkaTopic, by which a broker hands a Kafka
-//! client's request to the operator.
+//! The KafkaTopic annotation through which a broker passes a client's reassignment request to the operator.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,19 +8,19 @@ use crate::partition::MAX_REPLICAS;
 use crate::topic::MAX_PARTITIONS;
 use crate::topic::requests::plain;
 
-/// Longest text that is read, in bytes: as much as Kubernetes lets annotations have.
+/// Maximum length of the text in bytes, which is Kubernetes' limit for annotations.
 const MAX_TEXT: usize = 256 * 1024;
 
-/// By partition: the replicas that it is to have, in order of preference as leader.
+/// Target replicas by partition, in order of preference as leader.
 ///
-/// Text form `0=1,2,3;7=2,3,4`, by rising partition. What follows `#` tells one request from another (see
-/// [`crate::topic::requests`]).
+/// Text form `0=1,2,3;7=2,3,4`, in ascending partition order. A `#` suffix distinguishes repeated requests
+/// (see [`crate::topic::requests`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves(pub BTreeMap<i32, Vec<i32>>);
 
-/// A text that says no moves.
+/// The error for an invalid replica assignment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not partitions with replicas, such as 0=1,2;1=2,3: {0:?}")]
+#[error("expected a replica assignment such as 0=1,2;1=2,3, got {0:?}")]
 pub struct NoMoves(String);
 
 impl fmt::Display for Moves {
@@ -67,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_read_back_as_they_were_written() {
+    fn text_round_trips() {
         let moves = Moves([(0, vec![1, 2, 3]), (7, vec![4])].into());
         assert_eq!(moves.to_string(), "0=1,2,3;7=4");
         assert_eq!(moves.to_string().parse(), Ok(moves));
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_no_moves_is_refused() {
+    fn invalid_assignments_are_rejected() {
         for text in
             ["", "0", "0=", "0=1,1", "-1=0", "0=-1", "x=1", "0=1;;1=2", "10000=1", "0=1,", "99999999999=1"]
         {

@@ -1,5 +1,5 @@
-//! Partitions that have another number of replicas than their topic asks for, because their brokers were named: the
-//! text of an annotation of the KafkaTopic, by which the operator knows to leave that number alone.
+//! The KafkaTopic annotation that lists partitions whose replica count differs from the topic's because of a
+//! manual assignment. The operator does not change the replica count of these partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,28 +9,29 @@ use crate::moves::Moves;
 use crate::names;
 use crate::topic::MAX_PARTITIONS;
 
-/// Longest text that is read, in bytes: as much as Kubernetes lets annotations have.
+/// Maximum length of the text in bytes, which is Kubernetes' limit for annotations.
 const MAX_TEXT: usize = 256 * 1024;
 
-/// Partitions whose number of replicas is their own while the topic asks for `asked` of each.
+/// Partitions with a custom replica count, valid while the topic's `spec.replicas` equals `asked`.
 ///
-/// Text form `2=0,7`: the topic asks for two replicas, and partitions 0 and 7 have another number. Once the topic asks
-/// for another number, that counts for all of them.
+/// Text form `2=0,7`: the topic specifies 2 replicas, and partitions 0 and 7 have a different count. When
+/// `spec.replicas` changes, the new value applies to all partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnReplicas {
-    /// What `spec.replicas` says.
+    /// The value of `spec.replicas`.
     pub asked: i32,
     /// The partitions.
     pub partitions: BTreeSet<i32>,
 }
 
-/// A text that says no such partitions.
+/// The error for an invalid list of partitions with a custom replica count.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a number of replicas with partitions, such as 2=0,7: {0:?}")]
+#[error("expected a replica count and partitions such as 2=0,7, got {0:?}")]
 pub struct NoOwnReplicas(String);
 
 impl OwnReplicas {
-    /// What the annotations of a topic say that asks for `asked` replicas: nothing, if it is about another number.
+    /// Reads the annotation of a topic with `asked` replicas. The result is empty if it was written for
+    /// another count.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>, asked: i32) -> Self {
         let text = annotations.and_then(|all| all.get(names::OWN_REPLICAS));
@@ -38,7 +39,7 @@ impl OwnReplicas {
         read.unwrap_or(Self { asked, partitions: BTreeSet::new() })
     }
 
-    /// Counts in where partitions are to be.
+    /// Updates the set for a new replica assignment.
     #[must_use]
     pub fn with(mut self, placed: &Moves) -> Self {
         for (partition, replicas) in &placed.0 {
@@ -51,7 +52,7 @@ impl OwnReplicas {
         self
     }
 
-    /// The annotation; none where there are no such partitions.
+    /// Returns the annotation value, or `None` if the set is empty.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         (!self.partitions.is_empty()).then(|| self.to_string())
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn they_read_back_as_they_were_written() {
+    fn text_round_trips() {
         let own = OwnReplicas { asked: 2, partitions: [0, 7].into() };
         assert_eq!(own.to_string(), "2=0,7");
         assert_eq!(own.to_string().parse(), Ok(own.clone()));
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn they_count_for_the_number_that_they_name() {
+    fn invalid_or_outdated_annotation_is_ignored() {
         for (text, asked) in [("2=0,7", 3), ("2", 2), ("2=", 2), ("2=-1", 2), ("2=10000", 2), ("x=1", 2)] {
             assert_eq!(OwnReplicas::of(Some(&annotations(text)), asked).text(), None, "{text}");
         }
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_what_the_topic_asks_for_has_no_number_of_its_own() {
+    fn partition_with_the_topic_replica_count_is_removed() {
         let own = OwnReplicas { asked: 2, partitions: [0, 7].into() };
         let placed = Moves([(0, vec![1, 2]), (3, vec![1]), (4, vec![2, 1])].into());
         assert_eq!(own.clone().with(&placed).text().as_deref(), Some("2=3,7"));

@@ -1,4 +1,4 @@
-//! KafkaPartitions: the state of up to 256 partitions, owned by the machine.
+//! The KafkaPartitions resource: the state of up to 256 partitions. Only Milena writes it.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -9,9 +9,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::Serialize;
 
-/// Most partitions that one KafkaPartitions object holds; new objects are begun beyond it.
+/// Maximum number of partitions per KafkaPartitions object. Further partitions go into a new object.
 pub const MAX_PARTITIONS_PER_OBJECT: usize = 256;
-/// Longest run of one topic's partitions that lies in one object, and never moves. Internal topics' may fill an object.
+/// Maximum number of consecutive partitions of a topic that are placed in one object. They never move to
+/// another object. Internal topics may fill a whole object.
 pub const RUN: usize = 64;
 
 /// The state of partitions, and the ids of topics that were deleted.
@@ -25,7 +26,7 @@ pub const RUN: usize = 64;
     shortname = "kp",
     namespaced,
     derive = "PartialEq",
-    doc = "State of partitions, written by the operator and by partition leaders alone. To see a topic, look at its KafkaTopic.",
+    doc = "State of partitions, written only by the operator and partition leaders. To inspect a topic, use its KafkaTopic.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -48,7 +49,7 @@ pub struct KafkaPartitionsSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub remote: BTreeMap<String, String>,
-    /// Deleted topics that can be brought back, by id: what the KafkaTopic said and the states of its partitions, in one text.
+    /// Soft-deleted topics by id. Each value contains the KafkaTopic's spec and the states of its partitions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub restorable: BTreeMap<String, String>,
@@ -56,25 +57,25 @@ pub struct KafkaPartitionsSpec {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub deleted: BTreeMap<String, String>,
-    /// By broker id: the broker epoch in which the broker was last made leader of the partitions here. A broker with
-    /// another epoch has restarted since, and leads again only in a new leader epoch.
+    /// By broker id: the broker epoch in which the broker was last elected for partitions in this object. A
+    /// broker with a different epoch has restarted since, and can lead again only in a new leader epoch.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub broker_epochs: BTreeMap<String, i64>,
-    /// Partitions whose state may be older than what brokers have acted on, and why that is believed. They have no leader
-    /// until the newest state that a replica remembers is put back.
+    /// Partitions whose state may be older than one that brokers have acted on, with the reason. They have no
+    /// leader until the newest state that a replica remembers is restored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub held: BTreeMap<String, String>,
-    /// The restored backup, as the annotation of the KafkaCluster declares it, that is taken note of here: what is not
-    /// held since is the newest.
+    /// The etcd restore, as declared in the KafkaCluster's annotation, that this object has processed.
+    /// Partitions that are not held are up to date.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub restored: String,
 }
 
 impl KafkaPartitionsSpec {
-    /// The keys of the partitions on which no replica may act: those that are held, or all where a restore is declared
-    /// of which this object has not taken note.
+    /// Returns the keys of the partitions on which no replica may act: the held ones, or all if this object
+    /// has not yet processed the `declared` restore.
     pub fn not_settled(&self, declared: Option<&str>) -> impl Iterator<Item = &String> {
         let all = declared.is_some_and(|declared| declared != self.restored);
         let every = all.then(|| self.partitions.keys());

@@ -1,6 +1,8 @@
-//! A restored backup of etcd, as a person declares it by the annotation `milena.dev/restored` of the KafkaCluster (rule
-//! 13): any text, and in it `without=2,5` for brokers that are not waited for any more, with all that they alone know.
-//! And objects that were made again from a backup, which need no declaration: they have other uids.
+//! Detection of state that was restored from a backup (rule 13).
+//!
+//! A user declares an etcd restore with the KafkaCluster annotation `milena.dev/restored`. The value is any
+//! text. It may contain `without=2,5` to stop waiting for those brokers, which gives up any state that only
+//! they know. Objects that were re-created from a backup need no declaration, because their UIDs differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,29 +13,29 @@ use uuid::Uuid;
 use crate::deleted::DeletedTopic;
 use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 
-/// Why a partition is held whose KafkaPartitions object was made from a copy.
+/// The hold reason for partitions whose KafkaPartitions object was created from a copy.
 pub const COPIED: &str = "copied";
-/// Velero's label on all that it restores.
+/// The label that Velero sets on restored objects.
 const VELERO: &str = "velero.io/restore-name";
-/// Characters of a cluster id.
+/// Length of a cluster id, in characters.
 const CLUSTER_ID_LENGTH: usize = 22;
 
-/// Longest text that tells one restore from another, in characters.
+/// Maximum length of a restore id, in characters.
 const MAX_ID: usize = 64;
 
-/// A restore that is declared.
+/// An etcd restore that a user has declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Declared {
     /// The whole annotation.
     pub text: String,
-    /// What tells it from other restores: the text without the brokers that are given up.
+    /// Id of the restore: the annotation without its `without=` parts.
     pub id: String,
     /// Brokers that are not waited for.
     pub without: BTreeSet<i32>,
 }
 
 impl Declared {
-    /// What the annotations of a KafkaCluster declare.
+    /// Reads the declaration from a KafkaCluster's annotations.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>) -> Option<Self> {
         annotations?.get(names::RESTORED).map(|text| Self::parse(text))
@@ -52,7 +54,8 @@ impl Declared {
     }
 }
 
-/// The cluster id that annotations name, as Kafka writes it or as a UUID; none where the text is neither.
+/// Returns the cluster id in `annotations`, which may be in Kafka's format or a UUID. Returns `None` for
+/// anything else.
 #[must_use]
 pub fn named_cluster_id(annotations: &BTreeMap<String, String>) -> Option<String> {
     let id = annotations.get(names::CLUSTER_ID)?.trim();
@@ -64,7 +67,8 @@ pub fn named_cluster_id(annotations: &BTreeMap<String, String>) -> Option<String
 }
 
 impl KafkaCluster {
-    /// The cluster id as Kafka clients see it: that of its annotation, else the one that it had, else its uid.
+    /// Returns the cluster id that Kafka clients see: from the annotation, else from the status, else from
+    /// the UID.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         let had = || self.status.as_ref()?.cluster_id.clone();
@@ -74,7 +78,8 @@ impl KafkaCluster {
 }
 
 impl KafkaPartitions {
-    /// Whether it was made from a copy, and the operator has not written it since. Earlier releases noted no uid.
+    /// Returns whether the object was created from a copy and the operator has not written it since. Objects
+    /// from earlier releases have no recorded UID.
     #[must_use]
     pub fn is_copy(&self) -> bool {
         match self.annotations().get(names::OWN_UID) {
@@ -83,7 +88,7 @@ impl KafkaPartitions {
         }
     }
 
-    /// Holds every partition of a copy (rule 13): its states may be older than the volumes, or newer.
+    /// Holds every partition of a copy (rule 13), because its states may be older or newer than the volumes.
     pub fn hold_if_copy(&mut self) {
         if !self.is_copy() {
             return;
@@ -96,8 +101,8 @@ impl KafkaPartitions {
 }
 
 impl KafkaPartitionsSpec {
-    /// Holds the partitions of deleted topics, and counts the time for which they are kept from `restored` on: they may have come
-    /// back since the backup.
+    /// Holds the partitions of soft-deleted topics and restarts their retention at `restored`, because they
+    /// may have been undeleted since the backup.
     pub fn hold_deleted(&mut self, restored: Option<&Time>, is_copy: bool) {
         for text in self.restorable.values_mut() {
             let Some(mut topic) = DeletedTopic::read(text) else { continue };
@@ -118,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_id_is_written_as_kafka_does_or_as_a_uuid() {
+    fn cluster_id_accepts_kafka_format_or_uuid() {
         let named = |text: &str| named_cluster_id(&[(names::CLUSTER_ID.to_owned(), text.to_owned())].into());
         assert_eq!(named(" MkU3OEVBNTcwNTJENDM2Qg").as_deref(), Some("MkU3OEVBNTcwNTJENDM2Qg"));
         assert_eq!(named("00000000-0000-0000-0000-000000000001").as_deref(), Some("AAAAAAAAAAAAAAAAAAAAAQ"));
@@ -160,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_given_up_makes_no_other_restore_of_it() {
+    fn skipped_brokers_do_not_change_the_restore_id() {
         let of = |text: &str| Declared::of(Some(&[(names::RESTORED.to_owned(), text.to_owned())].into()));
         assert_eq!(Declared::of(None), None);
         for (text, id, without) in [

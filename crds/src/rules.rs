@@ -1,4 +1,4 @@
-//! What the API server refuses beyond types and bounds, because it could never be right: CEL rules, one row each.
+//! CEL validation rules, with which the API server rejects specs that can never be valid.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
@@ -10,13 +10,14 @@ use crate::{
     KafkaUser,
 };
 
-/// A rule on the field at `path`; the object itself where the path is empty.
+/// A rule on the field at `path`, or on the whole object if the path is empty.
 struct Rule {
     path: &'static [&'static str],
-    /// CEL. Never `oldSelf`: tools answer a change that is refused by deleting the object and making it anew. What an object that
-    /// is there cannot follow, it takes, and a condition says so.
+    /// The CEL expression. It must not use `oldSelf`, because some tools react to a rejected update by
+    /// deleting and re-creating the object. A change that cannot be applied is accepted and reported in a
+    /// condition.
     rule: &'static str,
-    /// CEL that makes the message, or the message between single quotes.
+    /// A CEL expression for the message, or a literal message in single quotes.
     message: &'static str,
 }
 
@@ -26,7 +27,7 @@ const TOPIC: &[Rule] = &[
         path: &[],
         rule: "has(self.spec.topicName) || size(self.metadata.name) <= 249",
         message: "'Topic name is invalid: the length of metadata.name is longer than the max allowed length 249; \
-                  give a shorter name or spec.topicName'",
+                  use a shorter name or set spec.topicName'",
     },
     Rule {
         path: &["spec", "topicName"],
@@ -45,7 +46,8 @@ const TOPIC: &[Rule] = &[
 const CLUSTER: &[Rule] = &[
     Rule {
         path: &[],
-        // A pod's name, with its number, is a label of a host name; a StatefulSet adds a hash to it.
+        // A pod's name, including its ordinal, must be a DNS label, and the StatefulSet controller appends a
+        // hash.
         rule: "size(self.metadata.name) <= 48 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         message: "'the name of a KafkaCluster has at most 48 characters: lower-case letters, digits and \"-\", \
                   beginning with a letter'",
@@ -53,17 +55,17 @@ const CLUSTER: &[Rule] = &[
     Rule {
         path: &[],
         rule: "!self.metadata.name.endsWith('-bootstrap')",
-        message: "'the name of a KafkaCluster must not end with -bootstrap: Services are named so'",
+        message: "'the name of a KafkaCluster must not end with -bootstrap: that suffix is reserved for Services'",
     },
     Rule {
         path: &["spec", "configByBroker"],
         rule: "self.all(id, id.matches('^(0|[1-9][0-9]*)$'))",
-        message: "'settings of one broker stand under its id: 0, 1, 2, …'",
+        message: "'each key must be a broker id: 0, 1, 2, …'",
     },
     Rule {
         path: &["spec", "configByGroup"],
         rule: "!('' in self)",
-        message: "'settings of one group stand under its id, which is not empty'",
+        message: "'each key must be a non-empty group id'",
     },
     Rule {
         path: &["spec", "storage", "size"],
@@ -77,18 +79,18 @@ const POOLS: &[Rule] = &[
     Rule {
         path: &["spec", "pools"],
         rule: "self.all(one, one.firstId + one.brokers <= 1000)",
-        message: "'broker ids end at 999: firstId and brokers of a pool are 1000 at most together'",
+        message: "'broker ids end at 999: firstId + brokers of a pool must not exceed 1000'",
     },
     Rule {
         path: &["spec", "pools"],
         rule: "self.all(one, self.all(other, one.name == other.name || one.brokers == 0 || other.brokers == 0 || \
                one.firstId + one.brokers <= other.firstId || other.firstId + other.brokers <= one.firstId))",
-        message: "'two pools have the same broker id: each takes as many ids from its firstId on as it has brokers'",
+        message: "'the broker ids of two pools overlap: a pool uses the ids firstId to firstId + brokers - 1'",
     },
     Rule {
         path: &["spec"],
         rule: "!has(self.pools) || self.pools.all(one, one.brokers == 0 || one.firstId >= self.brokers)",
-        message: "'a pool begins below spec.brokers, which takes the ids from 0 on: give it a higher firstId, or set \
+        message: "'the broker ids of a pool overlap those of spec.brokers, which start at 0: increase its firstId, or set \
                   spec.brokers to 0'",
     },
 ];
@@ -98,14 +100,14 @@ const ZOOKEEPER: &[Rule] = &[
     Rule {
         path: &["spec"],
         rule: "!has(self.zookeeper) || !has(self.authorization)",
-        message: "'spec.zookeeper and spec.authorization exclude each other: tools that ask ZooKeeper do not say who they \
-                  are; use tools with --bootstrap-server'",
+        message: "'spec.zookeeper and spec.authorization exclude each other: ZooKeeper-based tools cannot \
+                  authenticate; use tools with --bootstrap-server'",
     },
     Rule {
         path: &["spec"],
         rule: "!has(self.zookeeper) || !has(self.listeners) || self.listeners.all(one, one.name != 'zookeeper' && \
                one.port != 2181)",
-        message: "'beside spec.zookeeper no listener can be named zookeeper or have port 2181'",
+        message: "'with spec.zookeeper, no listener can be named zookeeper or have port 2181'",
     },
 ];
 
@@ -130,7 +132,7 @@ const SCHEMA: &[Rule] = &[
     Rule {
         path: &["spec"],
         rule: "!has(self.subject) || !has(self.topic)",
-        message: "'spec.subject and spec.topic exclude each other: a topic gives the subject TOPIC-value or TOPIC-key'",
+        message: "'spec.subject and spec.topic exclude each other: spec.topic implies the subject TOPIC-value or TOPIC-key'",
     },
     Rule {
         path: &["spec"],
@@ -144,7 +146,7 @@ const ORIGINS: &[Rule] = &[
     Rule {
         path: &["spec"],
         rule: "!has(self.restoreFrom) || !has(self.copyOf)",
-        message: "'spec.restoreFrom and spec.copyOf exclude each other: the first is for a cluster that stays'",
+        message: "'spec.restoreFrom and spec.copyOf exclude each other: use restoreFrom for a permanent cluster and copyOf for a disposable one'",
     },
     Rule {
         path: &["spec"],
@@ -160,7 +162,7 @@ const ORIGINS: &[Rule] = &[
     Rule {
         path: &["spec"],
         rule: "!has(self.copyOf) || self.storage.deleteWithCluster",
-        message: "'spec.copyOf needs storage.deleteWithCluster: true: its volumes are of no use once its objects are gone'",
+        message: "'spec.copyOf needs storage.deleteWithCluster: true: the volumes of a copy are unusable after its data in the bucket is deleted'",
     },
 ];
 
@@ -169,12 +171,12 @@ const LISTENERS: &[Rule] = &[
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, self.exists_one(other, other.port == one.port))",
-        message: "'each listener has a port of its own'",
+        message: "'each listener must have a unique port'",
     },
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, one.port != 9091 && one.port != 9404)",
-        message: "'ports 9091 and 9404 are taken: brokers speak there with each other and with Kubernetes'",
+        message: "'ports 9091 and 9404 are reserved for inter-broker traffic, probes and metrics'",
     },
     Rule {
         path: LISTENERS_PATH,
@@ -182,20 +184,20 @@ const LISTENERS: &[Rule] = &[
                (has(one.tls) && one.tls) || (one.authentication.type != 'tls' && \
                has(one.authentication.allowPlainText) && one.authentication.allowPlainText))",
         message: "'authentication by plain, serviceaccount, oauth and tls needs tls: true: passwords and tokens would be \
-                  sent readably. For the first three allowPlainText: true takes that into account'",
+                  sent unencrypted. To accept that for the first three, set allowPlainText: true'",
     },
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, !has(one.authentication) || one.authentication.type != 'oauth' || \
                has(one.authentication.validIssuerUri) || has(one.authentication.jwksEndpointUri))",
-        message: "'authentication by oauth needs validIssuerUri or jwksEndpointUri: whose tokens are to be taken'",
+        message: "'authentication by oauth needs validIssuerUri or jwksEndpointUri to identify the token issuer'",
     },
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, !has(one.authentication) || !has(one.authentication.validIssuerUri) || \
                has(one.authentication.jwksEndpointUri) || \
                one.authentication.validIssuerUri.startsWith('https://'))",
-        message: "'validIssuerUri begins with https://'",
+        message: "'validIssuerUri must start with https://'",
     },
     Rule {
         path: LISTENERS_PATH,
@@ -206,7 +208,7 @@ const LISTENERS: &[Rule] = &[
     Rule {
         path: LISTENERS_PATH,
         rule: "self.all(one, one.name != 'bootstrap')",
-        message: "'a listener cannot be named bootstrap: a Service has that name'",
+        message: "'a listener cannot be named bootstrap: the name is reserved for the bootstrap Service'",
     },
 ];
 
@@ -218,17 +220,17 @@ const USER: &[Rule] = &[
         path: &["spec"],
         rule: "!has(self.authentication) || !has(self.authentication.password) || \
                self.authentication.type.startsWith('scram-')",
-        message: "'authentication.password is for users with a password: type scram-sha-512 or scram-sha-256'",
+        message: "'authentication.password requires type scram-sha-512 or scram-sha-256'",
     },
     Rule {
         path: &["spec", "userName"],
         rule: "!self.startsWith('User:')",
-        message: "'userName is the name alone, without User: before it'",
+        message: "'userName must not have the User: prefix'",
     },
     Rule {
         path: &["spec", "authorization", "acls"],
         rule: "self.all(one, one.resource.type == 'cluster' || has(one.resource.name))",
-        message: "'a rule about topics, groups or transactional ids needs resource.name: a name, or * for all'",
+        message: "'an ACL for topics, groups or transactional ids needs resource.name: a name, or * for all'",
     },
 ];
 
@@ -244,27 +246,27 @@ const CONNECT: &[Rule] = &[
     Rule {
         path: &["spec"],
         rule: "has(self.cluster) != has(self.bootstrapServers)",
-        message: "'give either spec.cluster, the name of a KafkaCluster, or spec.bootstrapServers for another Kafka'",
+        message: "'set either spec.cluster, the name of a KafkaCluster, or spec.bootstrapServers for another Kafka'",
     },
     Rule {
         path: &["spec"],
         rule: "has(self.cluster) || !has(self.listener) && !has(self.user) && !has(self.acls)",
-        message: "'spec.listener, spec.user and spec.acls need spec.cluster: for another Kafka the login stands in \
+        message: "'spec.listener, spec.user and spec.acls need spec.cluster: for another Kafka cluster, configure authentication in \
                   spec.config'",
     },
     Rule {
         path: &["spec"],
         rule: "!has(self.user) || !has(self.acls)",
-        message: "'spec.user and spec.acls exclude each other: that KafkaUser has its own rights'",
+        message: "'spec.user and spec.acls exclude each other: set the ACLs in that KafkaUser'",
     },
     Rule {
         path: &["spec", "plugins"],
         rule: "self.all(plugin, plugin.artifacts.all(one, one.type != 'copy' || has(one.path)))",
-        message: "'an artifact of type copy needs a path: the folder of the image that has the jars'",
+        message: "'an artifact of type copy needs a path: the directory in the image that contains the jars'",
     },
 ];
 
-/// Every custom resource, as it is applied to a cluster.
+/// Returns all CRDs, including their validation rules.
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
@@ -281,7 +283,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
     ]
 }
 
-/// How many rules there are besides those of the settings; for tests.
+/// Returns the number of rules, excluding those generated for configs. Used by tests.
 #[must_use]
 pub fn count() -> usize {
     TOPIC.len()
@@ -327,7 +329,8 @@ impl Rule {
     }
 }
 
-/// Without `nullable` the API server drops a null, as kubectl's users expect; with it, rules would have to know null.
+/// Removes `nullable` recursively. The API server then drops nulls, as kubectl users expect, and rules need
+/// not handle null.
 fn plain(schema: &mut JSONSchemaProps) {
     schema.nullable = None;
     for field in schema.properties.iter_mut().flat_map(|fields| fields.values_mut()) {

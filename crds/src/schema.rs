@@ -7,7 +7,7 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the user wants registered.
+/// The schema to register.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "KafkaSchemaStatus",
     derive = "PartialEq",
-    doc = "A schema in the registry of a KafkaCluster. Each change becomes a version of its subject, unless it would break \
-           readers. The versions stay when the object is deleted: records refer to them.",
+    doc = "A schema in the registry of a KafkaCluster. Each change registers a new version of the subject, unless it is \
+           incompatible. Deleting the object keeps the versions, because records refer to them.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -32,19 +32,19 @@ use serde::{Deserialize, Serialize};
         name = "Subject",
         type_ = "string",
         json_path = ".status.subject",
-        description = "Its subject"
+        description = "Registry subject"
     ),
     printcolumn(
         name = "Version",
         type_ = "integer",
         json_path = ".status.version",
-        description = "The version that was registered last"
+        description = "Last registered version"
     ),
     printcolumn(
         name = "Id",
         type_ = "integer",
         json_path = ".status.id",
-        description = "The id that records carry"
+        description = "Schema id"
     ),
     printcolumn(
         name = "Ready",
@@ -65,18 +65,18 @@ pub struct KafkaSchemaSpec {
     /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
-    /// Kafka's name of the topic whose records have this schema: the subject is TOPIC-value, or TOPIC-key.
+    /// Kafka name of the topic whose records use this schema. The subject is then TOPIC-value or TOPIC-key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249), regex(pattern = "^[a-zA-Z0-9._-]+$"))]
     pub topic: Option<String>,
-    /// Which part of the topic's records has this schema. Left out: value.
+    /// Whether the schema describes the key or the value of the topic's records. Default: value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<RecordPart>,
-    /// The subject, where no topic gives it. Left out, with topic: the name of this object.
+    /// The subject, as an alternative to topic. If both are omitted, the name of this object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub subject: Option<String>,
-    /// The language of the schema.
+    /// The schema format.
     #[serde(rename = "type", default)]
     pub kind: SchemaType,
     /// The schema as text: in YAML, lines under `schema: |`.
@@ -86,10 +86,12 @@ pub struct KafkaSchemaSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub references: Vec<SchemaReference>,
-    /// Which changes the subject takes. Left out: what the registry says, BACKWARD unless that was changed.
+    /// Compatibility level of the subject. Default: the registry's global level, which is BACKWARD unless
+    /// changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility: Option<Compatibility>,
-    /// Whether the schema is registered in its normal form, as by serialisers with normalize.schemas=true.
+    /// Whether the schema is normalized before it is registered, as serializers do with
+    /// normalize.schemas=true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub normalize: bool,
 }
@@ -98,13 +100,13 @@ pub struct KafkaSchemaSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RecordPart {
-    /// Its key.
+    /// The record key.
     Key,
-    /// Its value.
+    /// The record value.
     Value,
 }
 
-/// The language of a schema.
+/// A schema format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum SchemaType {
@@ -117,46 +119,48 @@ pub enum SchemaType {
     Protobuf,
 }
 
-/// Which changes a subject takes.
+/// The compatibility level of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Compatibility {
-    /// Any.
+    /// No compatibility check.
     None,
-    /// The new version reads what the last one wrote.
+    /// The new version can read data written with the previous version.
     Backward,
-    /// The new version reads what all versions wrote.
+    /// The new version can read data written with any earlier version.
     BackwardTransitive,
-    /// The last version reads what the new one writes.
+    /// The previous version can read data written with the new version.
     Forward,
-    /// All versions read what the new one writes.
+    /// All earlier versions can read data written with the new version.
     ForwardTransitive,
-    /// Both ways, with the last version.
+    /// Backward and forward compatible with the previous version.
     Full,
-    /// Both ways, with all versions.
+    /// Backward and forward compatible with all earlier versions.
     FullTransitive,
 }
 
-/// A schema that another one uses.
+/// A reference to another schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaReference {
-    /// What the schema calls it: Avro's full name of the type, the $ref of JSON Schema, the file that Protobuf imports.
+    /// Name of the reference: the full type name in Avro, the $ref in JSON Schema, or the imported file in
+    /// Protobuf.
     #[schemars(length(min = 1, max = 1024))]
     pub name: String,
-    /// Its subject.
+    /// Subject of the referenced schema.
     #[schemars(length(min = 1, max = 1024))]
     pub subject: String,
-    /// Its version. Left out: the latest, so that a new version there makes one here.
+    /// Version of the referenced schema. Default: the latest, so each new version of it also creates a new
+    /// version of this schema.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub version: Option<i32>,
 }
 
-/// What the registry has of a KafkaSchema.
+/// The observed state of a KafkaSchema in the registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaSchemaStatus {
-    /// Conditions; the one of type Ready says whether the registry has the schema, and if not why it was refused.
+    /// Conditions. Ready reports whether the schema is registered and, if not, why it was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -166,19 +170,19 @@ pub struct KafkaSchemaStatus {
     /// The subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// The version that was registered last; it stays where a change is refused.
+    /// The last registered version. Unchanged if an update is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<i32>,
-    /// Its id, which records carry.
+    /// The schema id of that version, which records carry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<i32>,
-    /// The compatibility that this object has set for the subject; it is taken back when the spec no longer has one.
+    /// The compatibility level that this object set on the subject. It is reset when removed from the spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility: Option<Compatibility>,
 }
 
 impl KafkaSchema {
-    /// The subject: the one that is named, else that of the topic, else the object's name.
+    /// Returns `spec.subject`, else the topic's subject, else the object's name.
     #[must_use]
     pub fn subject(&self) -> String {
         match (&self.spec.subject, &self.spec.topic, self.spec.part) {
@@ -191,7 +195,7 @@ impl KafkaSchema {
 }
 
 impl SchemaType {
-    /// As the registry's `schemaType` has it.
+    /// Returns the registry's `schemaType` value.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -203,7 +207,7 @@ impl SchemaType {
 }
 
 impl Compatibility {
-    /// As the registry's `compatibility` has it.
+    /// Returns the registry's `compatibility` value.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! KafkaTopic: a topic, made by a user or by a Kafka client.
+//! The KafkaTopic resource, created by a user or on behalf of a Kafka client.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -15,10 +15,10 @@ use uuid::Uuid;
 use crate::{ConfigValue, names};
 use requests::CarriedOut;
 
-/// Most partitions that one topic may have.
+/// Maximum number of partitions per topic.
 pub const MAX_PARTITIONS: i32 = 10_000;
 
-/// What the user wants of a topic.
+/// The desired state of a topic.
 #[derive(CustomResource, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -42,7 +42,7 @@ pub const MAX_PARTITIONS: i32 = 10_000;
         name = "Partitions",
         type_ = "integer",
         json_path = ".spec.partitions",
-        description = "Partitions wanted"
+        description = "Desired number of partitions"
     ),
     printcolumn(
         name = "Replicas",
@@ -79,14 +79,14 @@ pub const MAX_PARTITIONS: i32 = 10_000;
         name = "Differs",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"SpecApplied\")].reason",
-        description = "What the object says and the topic cannot follow",
+        description = "Why the spec cannot be applied",
         priority = 1
     ),
     printcolumn(
         name = "Paused",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Paused\")].status",
-        description = "Whether no partition is made or moved",
+        description = "Whether partition creation and reassignment are paused",
         priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
@@ -94,39 +94,39 @@ pub const MAX_PARTITIONS: i32 = 10_000;
 #[serde(rename_all = "camelCase")]
 pub struct KafkaTopicSpec {
     /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
-    /// A topic that has partitions stays in its cluster.
+    /// It cannot be changed after the partitions are created.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
-    /// Kafka's name of the topic, where it is not the name of this object (`Orders.v1`). A topic that has
-    /// partitions keeps its name.
+    /// Kafka topic name, if it differs from the name of this object (`Orders.v1`). It cannot be changed after
+    /// the partitions are created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 249))]
     pub topic_name: Option<String>,
-    /// How many partitions the topic has. More are made; none is taken away.
+    /// Number of partitions. It can be increased but not decreased.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 10_000))]
     pub partitions: i32,
-    /// How many brokers hold a copy of each partition. Where it changes, replicas are added or removed. Left out: the
-    /// cluster's default.replication.factor when the topic is made, and then what the topic has.
+    /// Replication factor. Changing it adds or removes replicas. If omitted, a new topic gets the cluster's
+    /// default.replication.factor, and an existing topic keeps its replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub replicas: Option<i32>,
-    /// Topic settings under Kafka's own names. A setting that is taken out goes back to the cluster's default.
+    /// Topic configuration, with Kafka's config keys. A removed key reverts to the cluster's default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::settings::topic_config_schema")]
     pub config: BTreeMap<String, ConfigValue>,
 }
 
-/// Kafka's own default of num.partitions.
+/// Returns Kafka's default for `num.partitions`.
 fn one() -> i32 {
     1
 }
 
-/// What the operator sees of a topic.
+/// The observed state of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaTopicStatus {
-    /// Conditions; the one of type Ready says whether every partition has a leader, and if not what to do.
+    /// Conditions. Ready reports whether every partition has a leader and, if not, what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -136,7 +136,7 @@ pub struct KafkaTopicStatus {
     /// The KafkaCluster that has the topic's partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// The topic's id. A topic made anew under an old name has another one.
+    /// The topic id. A topic that is re-created under the same name gets a new id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_id: Option<String>,
     /// Kafka's name of the topic.
@@ -154,7 +154,7 @@ pub struct KafkaTopicStatus {
     /// Partitions of which some replica is not in sync.
     #[serde(default)]
     pub under_replicated_partitions: i32,
-    /// Partitions that move to other brokers, or to more or fewer of them.
+    /// Partitions that are being reassigned, including changes of the replication factor.
     #[serde(default)]
     pub reassigning_partitions: i32,
     /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
@@ -164,10 +164,10 @@ pub struct KafkaTopicStatus {
 }
 
 impl KafkaTopic {
-    /// The id of the topic: what the annotation says, which goes with the object where it is backed up and restored; else
-    /// what the operator knows it by, for the annotation may have been lost; else the object's uid.
+    /// Returns the topic id. It comes from the annotation, which survives backup and restore; else from the
+    /// status, in case the annotation was lost; else from the object's UID.
     ///
-    /// `None` for an object that the API server has not seen yet, or whose annotation is no UUID.
+    /// Returns `None` if the object is not yet stored in the API server, or if the annotation is not a UUID.
     #[must_use]
     pub fn topic_id(&self) -> Option<Uuid> {
         let noted = self.annotations().get(names::TOPIC_ID);
@@ -178,25 +178,25 @@ impl KafkaTopic {
         }
     }
 
-    /// The name of the KafkaMirror that the topic belongs to.
+    /// Returns the name of the KafkaMirror that the topic belongs to.
     #[must_use]
     pub fn mirror(&self) -> Option<&str> {
         self.annotations().get(names::MIRROR).map(String::as_str).filter(|name| !name.is_empty())
     }
 
-    /// The id that no other object has: its uid.
+    /// Returns the object's UID, which is a topic id that no other object has.
     #[must_use]
     pub fn own_id(&self) -> Option<Uuid> {
         self.metadata.uid.as_deref().and_then(|uid| Uuid::parse_str(uid).ok())
     }
 
-    /// The KafkaCluster that the topic belongs to. One that has partitions stays there, whatever the object says since.
+    /// Returns the topic's KafkaCluster. After the partitions are created, changes of the spec are ignored.
     #[must_use]
     pub fn cluster_name(&self) -> &str {
         self.served().and_then(|status| status.cluster.as_deref()).unwrap_or(&self.spec.cluster)
     }
 
-    /// Kafka's name of the topic. One that has partitions keeps the name that clients know, whatever the object says since.
+    /// Returns the Kafka topic name. After the partitions are created, changes of the spec are ignored.
     #[must_use]
     pub fn topic_name(&self) -> &str {
         self.served().and_then(|status| status.topic_name.as_deref()).unwrap_or_else(|| self.asked_name())
@@ -206,34 +206,34 @@ impl KafkaTopic {
         self.status.as_ref().filter(|status| status.partitions > 0)
     }
 
-    /// What the object says that a topic with so many partitions cannot follow: in one word, and what to do. None where the topic
-    /// is as it says, or is still to be made.
+    /// Returns the condition reason and message for spec changes that cannot be applied to a topic that has
+    /// `partitions` partitions. Returns `None` if there are none, or if the topic does not exist yet.
     #[must_use]
     pub fn not_followed(&self, partitions: i32) -> Option<(&'static str, String)> {
         let (cluster, name, spec) = (self.cluster_name(), self.topic_name(), &self.spec);
         let mut all = Vec::new();
         if spec.cluster != cluster {
-            let message = format!("spec.cluster is {}, and the topic belongs to {cluster}", spec.cluster);
-            all.push(("ClusterStays", format!("{message}: make a new KafkaTopic for another")));
+            let message = format!("spec.cluster is {}, but the topic belongs to {cluster}", spec.cluster);
+            all.push(("ClusterStays", format!("{message}: create a new KafkaTopic to use another cluster")));
         }
         if self.asked_name() != name {
-            let message = format!("spec.topicName asks for {}, and the topic is {name}", self.asked_name());
-            all.push(("NameStays", format!("{message}: make a new KafkaTopic for another")));
+            let message = format!("spec.topicName is {}, but the topic is named {name}", self.asked_name());
+            all.push(("NameStays", format!("{message}: create a new KafkaTopic to use another name")));
         }
         let asked = spec.partitions;
         if asked < partitions {
-            let message = format!("spec.partitions is {asked}, and the topic has {partitions}");
-            all.push(("PartitionsStay", format!("{message}: partitions never go, for records lie in them")));
+            let message = format!("spec.partitions is {asked}, but the topic has {partitions}");
+            all.push(("PartitionsStay", format!("{message}: the partition count cannot be reduced")));
         } else if asked > partitions && names::is_internal(name) {
-            let message = format!("spec.partitions is {asked}, and the topic stays with {partitions}");
-            let why = "groups and transactions are found by the number of its partitions";
+            let message = format!("spec.partitions is {asked}, but this internal topic keeps {partitions}");
+            let why = "groups and transactions are mapped to coordinators by its partition count";
             all.push(("PartitionsStay", format!("{message}: {why}")));
         }
         let (reason, _) = all.first().filter(|_| partitions > 0)?;
         Some((*reason, all.iter().map(|(_, message)| message.as_str()).collect::<Vec<_>>().join("; ")))
     }
 
-    /// The name that the object asks for: `spec.topicName`, else its own.
+    /// Returns `spec.topicName`, else the object's name.
     fn asked_name(&self) -> &str {
         match &self.spec.topic_name {
             Some(name) => name,
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_has_partitions_stays_what_it_is() {
+    fn existing_topic_keeps_cluster_name_and_partitions() {
         for (spec, cluster, name, differs) in [
             ("{cluster: demo, partitions: 3}", "demo", "a", None),
             ("{cluster: demo, partitions: 4}", "demo", "a", None),

@@ -1,4 +1,4 @@
-//! KafkaUser: a user with rights and quotas, shaped as users of Strimzi know it.
+//! The KafkaUser resource: a principal with credentials, ACLs and quotas. The fields follow Strimzi's.
 // Columns of one type look like attributes given twice.
 #![allow(clippy::duplicated_attributes)]
 
@@ -9,7 +9,7 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a user of a KafkaCluster logs in with and may do.
+/// The desired credentials, ACLs and quotas of a user.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "milena.dev",
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "KafkaUserStatus",
     derive = "PartialEq",
-    doc = "A user of a KafkaCluster: how they log in, what they may do, how much they may use. What kafka-acls.sh and kafka-configs.sh set for users appears here too.",
+    doc = "A user of a KafkaCluster, with credentials, ACLs and quotas. Changes made with kafka-acls.sh and kafka-configs.sh appear here too.",
     selectable = ".spec.cluster",
     printcolumn(
         name = "Cluster",
@@ -33,80 +33,82 @@ use serde::{Deserialize, Serialize};
         name = "Authentication",
         type_ = "string",
         json_path = ".spec.authentication.type",
-        description = "How the user logs in"
+        description = "Authentication type"
     ),
     printcolumn(
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether the user can log in"
+        description = "Whether the user can authenticate"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaUserSpec {
     /// Name of the KafkaCluster; NAMESPACE/NAME for one in another namespace whose spec.namespaces allows this one.
-    /// A user who is there stays in that cluster: for another one make a new KafkaUser.
+    /// It cannot be changed for an existing user; create a new KafkaUser instead.
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
-    /// Kafka's name of the user, where it is not the name of this object: `system:serviceaccount:shop:orders`, `CN=alice`, or
-    /// `*` for everybody. A user who is there keeps that name: for another one make a new KafkaUser.
+    /// Kafka user name, if it differs from the name of this object: `system:serviceaccount:shop:orders`,
+    /// `CN=alice`, or `*` for all users. It cannot be changed for an existing user; create a new KafkaUser
+    /// instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub user_name: Option<String>,
-    /// What the operator is to make for the user to log in with. Left out: nothing, for ServiceAccounts and others that have
-    /// something.
+    /// The credentials that the operator creates. Omit it for ServiceAccounts and other users that already
+    /// have credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<UserAuthentication>,
-    /// What the user may do, and may not.
+    /// The user's ACLs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<UserAuthorization>,
-    /// How much the user may use.
+    /// The user's quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
-    /// How much the user may use by single clients, by client id; `<default>` for those that are not named.
+    /// The user's quotas by client id. `<default>` applies to unlisted client ids.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas_by_client: BTreeMap<String, Quotas>,
 }
 
-/// What a user logs in with.
+/// The credentials of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UserAuthentication {
-    /// The way. The operator puts a password or a certificate into a Secret of the object's name.
+    /// Authentication type. The operator stores the password or certificate in a Secret named after this
+    /// object.
     #[serde(rename = "type")]
     pub kind: UserAuthenticationType,
-    /// A password that is there already. Left out: the operator makes one.
+    /// An existing password. If omitted, the operator generates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Password>,
 }
 
-/// A way in which a user logs in.
+/// The authentication type of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum UserAuthenticationType {
-    /// A password, by SASL/SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN, whichever the listener has.
+    /// A password for SASL/SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN, whichever the listener uses.
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
-    /// The same.
+    /// Same as scram-sha-512.
     #[serde(rename = "scram-sha-256")]
     ScramSha256,
-    /// A certificate of the cluster's authority for clients.
+    /// A client certificate issued by the cluster's CA.
     #[serde(rename = "tls")]
     Tls,
-    /// A certificate that was made elsewhere: the operator makes nothing.
+    /// An externally issued certificate. The operator creates no credentials.
     #[serde(rename = "tls-external")]
     TlsExternal,
 }
 
-/// A password that is there already.
+/// An existing password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Password {
-    /// Where it is.
+    /// Source of the password.
     pub value_from: PasswordSource,
 }
 
-/// Where a password is.
+/// The source of a password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PasswordSource {
@@ -125,40 +127,40 @@ pub struct SecretKey {
     pub key: String,
 }
 
-/// What a user may do.
+/// The ACLs of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UserAuthorization {
-    /// Kafka's access control lists.
+    /// Authorization type.
     #[serde(rename = "type", default)]
     pub kind: AuthorizationType,
-    /// The lists.
+    /// ACL rules.
     #[serde(default)]
     pub acls: Vec<AclRule>,
 }
 
-/// How rights are decided.
+/// The authorization type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AuthorizationType {
-    /// By access control lists and by Kubernetes RBAC.
+    /// Kafka ACLs and Kubernetes RBAC.
     #[default]
     Simple,
 }
 
-/// One rule of a user's rights.
+/// One ACL rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AclRule {
-    /// Whether it allows or denies. What one rule denies no other allows.
+    /// Whether the rule allows or denies. Deny takes precedence over allow.
     #[serde(rename = "type", default)]
     pub kind: AclPermission,
-    /// On what.
+    /// The resource that the rule applies to.
     pub resource: AclResource,
-    /// What.
+    /// The operations that the rule applies to.
     #[schemars(length(min = 1))]
     pub operations: Vec<AclOperation>,
-    /// From which address; `*` for any.
+    /// The client address that the rule applies to, or `*` for any.
     #[serde(default = "any_host")]
     #[schemars(length(min = 1, max = 253))]
     pub host: String,
@@ -174,36 +176,36 @@ fn any_host() -> String {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum AclPermission {
-    /// It allows.
+    /// Allows the operations.
     #[default]
     Allow,
-    /// It denies.
+    /// Denies the operations.
     Deny,
 }
 
-/// What a rule is about.
+/// The resource of an ACL rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AclResource {
-    /// Its kind.
+    /// Resource type.
     #[serde(rename = "type")]
     pub kind: AclResourceType,
-    /// Its name; `*` for all. A cluster has none.
+    /// Resource name, or `*` for all. Not used for type cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub name: Option<String>,
-    /// Whether names that begin so are meant, too.
+    /// Whether the name is matched literally or as a prefix.
     #[serde(default)]
     pub pattern_type: AclPatternType,
 }
 
-/// Kinds of resources.
+/// The type of an ACL resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum AclResourceType {
     /// A topic.
     Topic,
-    /// A group of consumers.
+    /// A consumer group.
     Group,
     /// The cluster.
     Cluster,
@@ -211,20 +213,20 @@ pub enum AclResourceType {
     TransactionalId,
 }
 
-/// How a rule's name is compared.
+/// How a rule's resource name is matched.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum AclPatternType {
-    /// It is the name.
+    /// Exact match.
     #[default]
     Literal,
-    /// The name begins so.
+    /// Prefix match.
     Prefix,
 }
 
-/// What can be done with a resource, in Kafka's words.
+/// A Kafka ACL operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[allow(missing_docs)]
 pub enum AclOperation {
@@ -242,94 +244,96 @@ pub enum AclOperation {
     TwoPhaseCommit,
 }
 
-/// How much may be used. What is left out is not limited.
+/// Client quotas. An omitted quota is unlimited.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
-    /// Bytes a second that may be written to each broker.
+    /// Maximum bytes per second produced to each broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub producer_byte_rate: Option<i64>,
-    /// Bytes a second that may be read from each broker.
+    /// Maximum bytes per second fetched from each broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub consumer_byte_rate: Option<i64>,
-    /// Share of a broker's time, in percent of one thread.
+    /// Maximum request handling time on a broker, in percent of one thread.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub request_percentage: Option<f64>,
-    /// Partitions a second that may be made or deleted.
+    /// Maximum partitions created or deleted per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub controller_mutation_rate: Option<f64>,
 }
 
-/// Quotas that belong to no single user, in `spec.quotas` of a KafkaCluster.
+/// Quotas that are not tied to one user: `spec.quotas` of a KafkaCluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SharedQuotas {
-    /// For each user without quotas of their own.
+    /// Default quotas for each user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<Quotas>,
-    /// For clients, by client id; `<default>` for those that are not named.
+    /// Quotas by client id. `<default>` applies to unlisted client ids.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clients: BTreeMap<String, Quotas>,
-    /// For clients of each user without quotas of their own, by client id; `<default>` for those that are not named.
+    /// Quotas by client id for each user without their own quotas. `<default>` applies to unlisted client
+    /// ids.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clients_of_users: BTreeMap<String, Quotas>,
 }
 
-/// Who may do what, in `spec.authorization` of a KafkaCluster.
+/// Cluster-wide authorization: `spec.authorization` of a KafkaCluster.
 // Atomic for the sake of `{}`, as `spec.zookeeper` is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct Authorization {
-    /// How rights are decided.
+    /// Authorization type.
     #[serde(rename = "type", default)]
     pub kind: AuthorizationType,
-    /// Users who may do everything, as `alice`, `CN=alice` or `system:serviceaccount:shop:admin`.
+    /// Users who are allowed every operation, such as `alice`, `CN=alice` or
+    /// `system:serviceaccount:shop:admin`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub super_users: Vec<String>,
 }
 
-/// What the operator sees of a user.
+/// The observed state of a user.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KafkaUserStatus {
-    /// Conditions; the one of type Ready says whether the user can log in, and if not what to do.
+    /// Conditions. Ready reports whether the user can authenticate and, if not, what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The generation of the spec that this status speaks of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The KafkaCluster that the user belongs to, since they could log in there.
+    /// The KafkaCluster that the user belongs to. Set once the user can authenticate there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// Kafka's name of the user.
+    /// Kafka user name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// The Secret with what the user logs in with.
+    /// The Secret with the user's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
 
 impl KafkaUser {
-    /// The KafkaCluster that the user belongs to. One who could log in somewhere stays there, whatever the object says since.
+    /// Returns the user's KafkaCluster. Once the user can authenticate, changes of the spec are ignored.
     #[must_use]
     pub fn cluster_name(&self) -> &str {
         let status = self.status.as_ref();
         status.and_then(|status| status.cluster.as_deref()).unwrap_or(&self.spec.cluster)
     }
 
-    /// Kafka's name of the user. One who could log in under a name keeps it, whatever `spec.userName` says since: their
-    /// rights are never another's.
+    /// Returns the Kafka user name. Once the user can authenticate, changes of `spec.userName` are ignored,
+    /// so the ACLs never pass to another principal.
     #[must_use]
     pub fn user_name(&self) -> String {
         let asked = self.asked_name();
         match self.kept_name() {
-            // Without a name in the spec it follows from how the user logs in, and with that it changes.
+            // Without `spec.userName`, the name depends on the authentication type and changes with it.
             Some(kept)
                 if self.spec.user_name.is_some() || !self.own_names().iter().any(|own| own == kept) =>
             {
@@ -339,8 +343,8 @@ impl KafkaUser {
         }
     }
 
-    /// The name that the object asks for: `spec.userName`, else its own. One who logs in with a certificate that the operator
-    /// made is named by its subject.
+    /// Returns `spec.userName`, else the object's name. A user with TLS authentication is named by the
+    /// certificate subject.
     fn asked_name(&self) -> String {
         let [plain, subject] = self.own_names();
         let kind = self.spec.authentication.as_ref().map(|authentication| authentication.kind);
@@ -351,7 +355,7 @@ impl KafkaUser {
         }
     }
 
-    /// The names that a user can have whose object gives none.
+    /// Returns the possible user names if `spec.userName` is not set.
     fn own_names(&self) -> [String; 2] {
         let own = self.metadata.name.as_deref().unwrap_or_default();
         [own.to_owned(), format!("CN={own}")]
@@ -362,22 +366,23 @@ impl KafkaUser {
         status.and_then(|status| status.username.as_deref())
     }
 
-    /// What the object says that the user who is there cannot follow, and what to do; none where they are as it says.
+    /// Returns a message about spec changes that cannot be applied to the existing user, or `None` if there
+    /// are none.
     #[must_use]
     pub fn not_followed(&self) -> Option<String> {
         let mut all = Vec::new();
         if self.cluster_name() != self.spec.cluster {
             all.push(format!(
-                "spec.cluster is {}, and the user belongs to {}",
+                "spec.cluster is {}, but the user belongs to {}",
                 self.spec.cluster,
                 self.cluster_name()
             ));
         }
         let (asked, name) = (self.asked_name(), self.user_name());
         if asked != name {
-            all.push(format!("spec.userName asks for {asked}, and the user is {name}"));
+            all.push(format!("spec.userName is {asked}, but the user is named {name}"));
         }
-        (!all.is_empty()).then(|| format!("{}: make a new KafkaUser for another", all.join("; ")))
+        (!all.is_empty()).then(|| format!("{}: create a new KafkaUser instead", all.join("; ")))
     }
 }
 
@@ -397,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_there_keeps_name_and_cluster() {
+    fn existing_user_keeps_name_and_cluster() {
         let tls = "{cluster: demo, authentication: {type: tls}}";
         for (spec, there, name, told) in [
             ("{cluster: demo}", None, "alice", false),
@@ -406,7 +411,7 @@ mod tests {
             ("{cluster: demo, userName: eve}", Some(("demo", "bob")), "bob", true),
             ("{cluster: demo, userName: eve}", Some(("demo", "alice")), "alice", true),
             ("{cluster: demo}", Some(("demo", "bob")), "bob", true),
-            // The way to log in may change, and the name goes with it.
+            // The name follows a change of the authentication type.
             (tls, Some(("demo", "alice")), "CN=alice", false),
             ("{cluster: demo}", Some(("demo", "CN=alice")), "alice", false),
             ("{cluster: other}", Some(("demo", "alice")), "alice", true),

@@ -7,16 +7,16 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize};
 
-/// The value of a setting, kept as the text that Kafka would read.
+/// A config value, stored as the string that Kafka would read.
 ///
-/// YAML makes `604800000` a number and `false` a boolean, Kafka's settings are text: all three forms are read,
-/// text is written.
+/// YAML parses `604800000` as a number and `false` as a boolean, but Kafka configs are strings. All three
+/// types are accepted, and the value is serialized as a string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct ConfigValue(String);
 
 impl ConfigValue {
-    /// The value as Kafka writes it.
+    /// Returns the value as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -54,7 +54,7 @@ impl Visitor<'_> for Scalar {
     type Value = ConfigValue;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number, true or false")
+        f.write_str("a string, a number, true or false")
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<ConfigValue, E> {

@@ -1,4 +1,4 @@
-//! Which zone an address is in, and what a cluster does to keep traffic within zones.
+//! Zone-aware traffic configuration, and the mapping from IP addresses to zones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,22 +9,23 @@ use std::sync::Arc;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-/// Ranges of addresses as people write them, by zone.
+/// Unparsed CIDRs by zone.
 pub type RangesByZone = BTreeMap<String, Vec<String>>;
 
-/// How traffic is kept within zones.
+/// Configuration for reducing cross-zone traffic.
 // Atomic for the sake of `{}`, as `spec.zookeeper` is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct Zones {
-    /// Consumers read from a replica in their own zone. false: replica.selector.class alone says where they read.
+    /// Whether consumers fetch from a replica in their own zone. If false, only replica.selector.class
+    /// decides.
     pub read_nearby: bool,
-    /// A partition is led in the zone that most of its records come from.
+    /// Whether a partition's leader moves to the zone that produces most of its records.
     pub lead_near_producers: bool,
-    /// Addresses and pod ranges of nodes say which zone a client is in.
+    /// Whether a client's zone is derived from the addresses and pod CIDRs of nodes.
     pub from_nodes: bool,
-    /// Addresses of clients by zone, as in eu-west-1a: [10.0.0.0/19]. They go before those of nodes.
+    /// Client CIDRs by zone, as in eu-west-1a: [10.0.0.0/19]. They take precedence over those of nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "ranges_schema")]
     pub ranges: RangesByZone,
@@ -36,7 +37,7 @@ impl Default for Zones {
     }
 }
 
-/// A format and no rule: the API server's budget for rules is spent.
+/// Validates with a format instead of a CEL rule, because the API server's cost budget for rules is used up.
 fn ranges_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -53,7 +54,7 @@ impl Zones {
     /// Checks the ranges.
     ///
     /// # Errors
-    /// The first that cannot be read, or that two zones have.
+    /// Returns an error for the first range that is invalid or belongs to two zones.
     pub fn check(&self) -> Result<(), String> {
         let mut owners = BTreeMap::new();
         for (zone, texts) in &self.ranges {
@@ -71,23 +72,24 @@ impl Zones {
     }
 }
 
-/// Addresses that begin with the same bits. Text form `10.0.0.0/19` or `fd00::/64`.
+/// A CIDR range, such as `10.0.0.0/19` or `fd00::/64`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AddressRange {
     first: IpAddr,
     prefix: u8,
 }
 
-/// A text that is no range of addresses.
+/// The error for an invalid CIDR.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no range of addresses, such as 10.0.0.0/19, 10.0.0.7/32 or fd00::/64")]
+#[error("{0:?} is not a valid CIDR such as 10.0.0.0/19, 10.0.0.7/32 or fd00::/64")]
 pub struct NoAddressRange(String);
 
-/// Bits before an address of IPv4 that is written as one of IPv6.
+/// Length of the prefix of an IPv4-mapped IPv6 address, in bits.
 const MAPPED_PREFIX: u8 = 96;
 
 impl AddressRange {
-    /// The range with a prefix of so many bits that has this address; none where the address has fewer.
+    /// Returns the range of length `prefix` that contains `address`, or `None` if the prefix is longer than
+    /// the address.
     fn around(address: IpAddr, prefix: u8) -> Option<Self> {
         let first = match address {
             IpAddr::V4(address) => {
@@ -102,7 +104,7 @@ impl AddressRange {
         Some(Self { first, prefix })
     }
 
-    /// Whether the address is in it.
+    /// Returns whether the range contains `address`.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         Self::around(address.to_canonical(), self.prefix) == Some(*self)
@@ -138,17 +140,17 @@ impl fmt::Display for AddressRange {
     }
 }
 
-/// Finds the zone of an address: that of the narrowest range that has it.
+/// Maps addresses to zones by longest prefix match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZoneMap {
-    /// No zone for a range that several have.
+    /// Zone by range. `None` if several zones have the range.
     zones: BTreeMap<AddressRange, Option<Arc<str>>>,
-    /// Lengths of their prefixes, the longest first.
+    /// Prefix lengths of the ranges, longest first.
     prefixes: Vec<u8>,
 }
 
 impl ZoneMap {
-    /// Of these ranges. One that cannot be read takes no other with it.
+    /// Builds the map, skipping invalid ranges.
     #[must_use]
     pub fn new(ranges: &RangesByZone) -> Self {
         let mut zones: BTreeMap<AddressRange, Option<Arc<str>>> = BTreeMap::new();
@@ -165,13 +167,13 @@ impl ZoneMap {
         Self { zones, prefixes: prefixes.into_iter().rev().collect() }
     }
 
-    /// Whether it knows no address.
+    /// Returns whether the map has no ranges.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.zones.is_empty()
     }
 
-    /// The zone of an address.
+    /// Returns the zone of `address`.
     #[must_use]
     pub fn zone_of(&self, address: IpAddr) -> Option<&Arc<str>> {
         let address = address.to_canonical();
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrowest_range_says_the_zone() {
+    fn longest_prefix_wins() {
         let ranges = "ranges: {a: [10.0.0.0/8, 'fd00:1::/32', 1.1.1.0/24], b: [10.1.2.3/16, '::/0', nonsense], \
                       c: ['::ffff:192.168.0.0/112', 10.1.0.7/32, 1.1.1.0/24]}";
         let map = ZoneMap::new(&zones(ranges).ranges);
@@ -211,11 +213,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_ranges_is_named() {
+    fn invalid_ranges_are_reported() {
         assert_eq!(zones("{}"), Zones::default());
         assert_eq!(zones("ranges: {a: [10.0.0.0/8, 10.0.0.0/8], b: [10.0.0.0/9]}").check(), Ok(()));
         for (ranges, said) in [
-            ("{a: [10.0.0.0/33]}", "a: \"10.0.0.0/33\" is no range"),
+            ("{a: [10.0.0.0/33]}", "a: \"10.0.0.0/33\" is not a valid CIDR"),
             ("{a: [10.0.0.1]}", "10.0.0.7/32"),
             ("{a: [10.0.0.0/8], b: [10.9.9.9/8]}", "10.0.0.0/8 is in two zones, a and b"),
             ("{'': []}", "no name"),
@@ -227,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_range_has_its_address_and_reads_back(address: IpAddr, prefix in 0u8..=140, text in "[0-9a-f:./]{0,24}") {
+        fn range_contains_its_address_and_round_trips(address: IpAddr, prefix in 0u8..=140, text in "[0-9a-f:./]{0,24}") {
             if let Ok(range) = format!("{address}/{prefix}").parse::<AddressRange>() {
                 prop_assert!(range.contains(address) || address.to_canonical() != address && prefix < MAPPED_PREFIX);
                 prop_assert_eq!(range.to_string().parse(), Ok(range));

@@ -1,4 +1,4 @@
-//! What is generated from the code is the code's, and says enough.
+//! Checks that the generated files are up to date and fully documented.
 #![allow(clippy::indexing_slicing, clippy::unwrap_used)]
 
 use std::process::Command;
@@ -14,7 +14,7 @@ fn generated_files_are_up_to_date() {
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
 }
 
-/// Paths of fields without a description, and the number of all fields.
+/// Collects the paths of fields without a description in `found`, and returns the total number of fields.
 fn undescribed(path: &str, schema: &JSONSchemaProps, found: &mut Vec<String>) -> usize {
     let mut count = 0;
     for (name, field) in schema.properties.iter().flatten() {
@@ -55,7 +55,7 @@ fn every_rule_has_its_field() {
 }
 
 #[test]
-fn no_change_is_refused_for_what_was_before() {
+fn no_rule_uses_old_self() {
     for definition in rules::definitions() {
         assert!(
             !serde_json::to_string(&definition).unwrap().contains("oldSelf"),
@@ -65,7 +65,7 @@ fn no_change_is_refused_for_what_was_before() {
     }
 }
 
-/// Rules in a schema, but for the fields named in `without`.
+/// Counts the rules in a schema, skipping the fields in `without`.
 fn rules_in(schema: &serde_json::Value, without: &[&str]) -> usize {
     let own = schema["x-kubernetes-validations"].as_array().map_or(0, Vec::len);
     let fields = schema["properties"].as_object().into_iter().flatten();
@@ -74,7 +74,7 @@ fn rules_in(schema: &serde_json::Value, without: &[&str]) -> usize {
 }
 
 #[test]
-fn what_users_write_is_read() {
+fn typical_manifests_deserialize() {
     let cluster: KafkaCluster = serde_yaml::from_str(
         "{apiVersion: milena.dev/v1alpha1, kind: KafkaCluster, metadata: {name: demo},
           spec: {storage: {size: 10Gi}, config: {min.insync.replicas: 2, auto.create.topics.enable: no,

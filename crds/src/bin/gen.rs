@@ -1,5 +1,5 @@
-//! Writes `crds/*.yaml`, the chart's copies of them and `docs/settings.md` from the types and tables; with `--check`
-//! says what differs.
+//! Generates `crds/*.yaml`, the chart's copies of those files, and `docs/settings.md`. With `--check`, only
+//! reports outdated files.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -7,13 +7,14 @@ use std::process::ExitCode;
 
 use milena_crds::{rules, settings};
 
-/// Files with their texts. The chart carries copies of the definitions: Helm reads nothing outside of it.
+/// Returns the path and content of each generated file. The chart has its own CRD copies because Helm cannot
+/// read outside it.
 fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     let crds = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = vec![(crds.join("../docs/settings.md"), settings::settings_page())];
     for definition in rules::definitions() {
         let name = format!("{}.yaml", definition.spec.names.plural);
-        // Through a value, whose keys are sorted.
+        // Converting to a JSON value sorts the keys.
         let yaml = serde_yaml::to_string(&serde_json::to_value(&definition)?)?;
         let head = "# Generated from crds/src by `cargo run -p milena-crds --bin gen`; do not edit.\n";
         let text = format!("{head}{yaml}");
@@ -46,7 +47,7 @@ fn main() -> ExitCode {
                 continue;
             }
             eprintln!(
-                "{} differs from what the code says: run `cargo run -p milena-crds --bin gen`",
+                "{} is out of date: run `cargo run -p milena-crds --bin gen`",
                 path.display()
             );
             good = false;

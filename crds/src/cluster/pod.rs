@@ -1,4 +1,4 @@
-//! What people set on the brokers' pods.
+//! User customization of the broker pods.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Where the brokers' pods run and what they carry.
+/// Scheduling and customization of the broker pods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodOptions {
@@ -24,38 +24,38 @@ pub struct PodOptions {
     /// Taints of nodes that the pods tolerate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// Affinity of the pods. Left out: brokers keep apart from each other by node where they can.
+    /// Affinity of the pods. Default: preferred anti-affinity between brokers, by node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
-    /// How the pods spread over the cluster. Left out: evenly over zones where there are zones.
+    /// Topology spread constraints. Default: spread evenly across zones, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topology_spread_constraints: Option<Vec<TopologySpreadConstraint>>,
     /// Priority class of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
-    /// Secrets with which the image is pulled.
+    /// Secrets for pulling the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_pull_secrets: Vec<LocalObjectReference>,
     /// The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodPart>,
-    /// The securityContext of the broker's container, laid over the operator's.
+    /// The broker container's securityContext, merged over the operator's defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_security_context: Option<PodPart>,
-    /// Further environment variables of the broker, as in a container's env.
+    /// Additional environment variables of the broker, as in a container's env.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<PodPart>,
     /// Further volumes, as in a pod's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<PodPart>,
-    /// Where the broker's container has them, as in a container's volumeMounts.
+    /// Additional mounts of the broker container, as in a container's volumeMounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_mounts: Vec<PodPart>,
-    /// Containers that run beside the broker.
+    /// Sidecar containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<PodPart>,
-    /// Containers that run before the broker; with restartPolicy Always, also beside it and after it.
+    /// Init containers. With restartPolicy Always, they run as native sidecars.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub init_containers: Vec<PodPart>,
 }
@@ -66,8 +66,8 @@ impl PodOptions {
     }
 }
 
-/// A part of a pod as Kubernetes defines it, which the operator checks. Its schema would make the definition too large for
-/// `kubectl apply`, and its type the broker larger.
+/// An untyped part of a Kubernetes pod spec, which the operator validates. The full schema would make the CRD
+/// too large for `kubectl apply`, and the Rust type would enlarge the broker binary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PodPart(pub Value);

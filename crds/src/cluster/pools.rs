@@ -1,4 +1,4 @@
-//! Pools: brokers of one cluster that run on other machines, or have other volumes, than the rest.
+//! Pools: groups of brokers that use different nodes or volumes than the rest of the cluster.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,32 +10,33 @@ use serde::{Deserialize, Serialize};
 use super::{KafkaClusterSpec, MAX_BROKERS, PodOptions, Storage};
 use crate::names;
 
-/// Brokers that are alike, in a StatefulSet of their own.
+/// A group of identically configured brokers with their own StatefulSet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Pool {
-    /// Its name. Its pods are named <cluster>-<pool>-<broker id>.
+    /// Name of the pool. Its pods are named <cluster>-<pool>-<broker id>.
     #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// The id of its first broker; the others follow. Leave room for the pools before it to grow: 100, 200, …
+    /// Id of the pool's first broker; ids are consecutive. Leave gaps so that other pools can grow: 100, 200,
+    /// …
     #[schemars(range(min = 0, max = 999))]
     pub first_id: i32,
-    /// How many brokers it has. Scaling down takes the highest ids away, after their partitions have left.
+    /// Number of brokers. Scaling down removes the highest ids after their partitions have moved off.
     #[schemars(range(min = 0, max = 1000))]
     pub brokers: i32,
-    /// The volumes of each. Left out: as spec.storage.
+    /// The volumes of each broker. Default: spec.storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
-    /// CPU and memory of each. Left out: as spec.resources.
+    /// CPU and memory of each broker. Default: spec.resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
-    /// Where its pods run and what they carry. Each field that is left out is as in spec.pod.
+    /// Scheduling and customization of the pool's pods. Each omitted field defaults to its value in spec.pod.
     #[serde(default, skip_serializing_if = "PodOptions::is_default")]
     pub pod: PodOptions,
 }
 
 impl Pool {
-    /// The ids of its brokers.
+    /// Returns the pool's broker ids.
     #[must_use]
     pub fn ids(&self) -> Range<i32> {
         self.first_id.max(0)..self.first_id.saturating_add(self.brokers).min(MAX_BROKERS)
@@ -43,19 +44,19 @@ impl Pool {
 }
 
 impl KafkaClusterSpec {
-    /// The ids of all brokers that it asks for, in pools or not.
+    /// Returns all desired broker ids, including those in pools.
     #[must_use]
     pub fn broker_ids(&self) -> BTreeSet<i32> {
         (0..self.brokers.min(MAX_BROKERS)).chain(self.pools.iter().flat_map(Pool::ids)).collect()
     }
 
-    /// How many brokers it asks for, in pools or not.
+    /// Returns the desired number of brokers, including those in pools.
     #[must_use]
     pub fn broker_count(&self) -> i32 {
         i32::try_from(self.broker_ids().len()).unwrap_or(MAX_BROKERS)
     }
 
-    /// The name of a broker's pod in the KafkaCluster `cluster`.
+    /// Returns the name of a broker's pod in the KafkaCluster `cluster`.
     #[must_use]
     pub fn pod_name(&self, cluster: &str, broker: i32) -> String {
         let pool = self.pools.iter().find(|pool| pool.ids().contains(&broker));

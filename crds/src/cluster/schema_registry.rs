@@ -10,18 +10,19 @@ use crate::names;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {
-    /// Its port.
+    /// Port of the registry.
     #[serde(default = "usual_port")]
     #[schemars(range(min = 1024, max = 65535))]
     pub port: u16,
-    /// The listener whose encryption and login alone the registry takes. Left out: those of any listener.
+    /// The only listener whose TLS and authentication settings the registry accepts. Default: those of any
+    /// listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 11))]
     pub listener: Option<String>,
 }
 
 impl super::KafkaClusterSpec {
-    /// Where clients reach the registry of the cluster of that name, if it has one: by TLS where it can be had.
+    /// Returns the URL of the cluster's schema registry, if it has one. Uses HTTPS if TLS is available.
     #[must_use]
     pub fn schema_registry_url(&self, name: &str, namespace: &str) -> Option<String> {
         let SchemaRegistry { port, listener } = self.schema_registry.as_ref()?;

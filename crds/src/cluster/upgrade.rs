@@ -1,34 +1,34 @@
-//! When brokers take a new image.
+//! Scheduling of broker image upgrades.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// When brokers take a new image.
-// `{}` has a meaning here, which a server-side apply keeps for atomic maps alone.
+/// When brokers are upgraded to a new image.
+// `{}` is meaningful here, and server-side apply preserves it only for atomic maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct Upgrade {
-    /// The hours in which brokers restart for a new image. Left out: any.
+    /// Maintenance windows in which brokers may restart for a new image. Default: any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub windows: Vec<Window>,
-    /// The time zone of those hours, for example Europe/Berlin. Left out: UTC.
+    /// Time zone of the windows, for example Europe/Berlin. Default: UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
-    /// How many of the operator's clusters may take a new image at a time, this one included.
+    /// Maximum number of the operator's clusters that upgrade concurrently, including this one.
     #[serde(default = "one_cluster")]
     #[schemars(range(min = 1))]
     pub max_clusters: u32,
-    /// The first broker goes back to the former image where it is not in sync after so many seconds.
+    /// The first broker is rolled back to the previous image if it is not in sync within this many seconds.
     #[serde(default = "sync_timeout")]
     #[schemars(range(min = 1))]
     pub sync_timeout_seconds: u32,
 }
 
 impl Upgrade {
-    /// What holds for a cluster that does not say: at any hour, beside any number of others.
+    /// Returns the policy for a cluster without `spec.upgrade`: any time, with no concurrency limit.
     #[must_use]
     pub fn at_once() -> Self {
         Self {
@@ -44,15 +44,15 @@ fn one_cluster() -> u32 {
     1
 }
 
-/// Enough to pull an image, and to fetch what was written meanwhile.
+/// Returns the default timeout, which is long enough to pull an image and catch up afterward.
 fn sync_timeout() -> u32 {
     600
 }
 
-/// Hours of some days of the week.
+/// A weekly maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Window {
-    /// The days on which it begins: Mon, Tuesday, … Left out: every day.
+    /// Days on which the window starts: Mon, Tuesday, … Default: every day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 7),
@@ -61,10 +61,10 @@ pub struct Window {
         ))
     )]
     pub days: Vec<String>,
-    /// When it begins, for example "22:00".
+    /// Start time, for example "22:00".
     #[schemars(regex(pattern = "^([01]?[0-9]|2[0-3]):[0-5][0-9]$"))]
     pub from: String,
-    /// When it ends; on the next day where that is not later than `from`.
+    /// End time. If it is not later than `from`, the window ends on the next day.
     #[schemars(regex(pattern = "^(([01]?[0-9]|2[0-3]):[0-5][0-9]|24:00)$"))]
     pub to: String,
 }

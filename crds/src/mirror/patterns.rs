@@ -1,21 +1,21 @@
-//! Which names a mirror takes.
+//! Name patterns that select what a mirror covers.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Names, in which `*` stands for any text. A leading `!` leaves out what the others take.
+/// Name patterns. `*` is a wildcard, and a leading `!` excludes names that other patterns match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Patterns(pub Vec<String>);
 
 impl Patterns {
-    /// Takes every name.
+    /// Returns patterns that match every name.
     #[must_use]
     pub fn all() -> Self {
         Self(vec!["*".to_owned()])
     }
 
-    /// Whether a name is taken. Patterns that only leave out take all other names.
+    /// Returns whether `name` matches. A list with only exclusions matches all other names.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         let mut left_out = self.0.iter().filter_map(|pattern| pattern.strip_prefix('!'));
@@ -48,7 +48,7 @@ impl Patterns {
         !self.is_empty() && self.taking().iter().any(|pattern| pattern.contains('*'))
     }
 
-    /// A name that these patterns and the others both take, with `~` for any text.
+    /// Returns a name that both pattern lists match, with `~` in place of arbitrary text.
     #[must_use]
     pub fn common_name(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.taking(), other.taking());
@@ -58,7 +58,7 @@ impl Patterns {
             .find(|name| self.matches(name) && other.matches(name))
     }
 
-    /// The patterns that take names.
+    /// Returns the patterns that are not exclusions.
     fn taking(&self) -> Vec<&str> {
         let taking = self.0.iter().map(String::as_str).filter(|pattern| !pattern.starts_with('!'));
         let taking: Vec<&str> = taking.map(|pattern| if pattern == ".*" { "*" } else { pattern }).collect();
@@ -66,7 +66,7 @@ impl Patterns {
     }
 }
 
-/// The most general name that fits both patterns, if any name does.
+/// Returns the most general name that matches both patterns, if any name does.
 fn name_for_both(one: &str, other: &str) -> String {
     fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
         let (start, rest) = pattern.split_once('*')?;
@@ -87,7 +87,7 @@ fn name_for_both(one: &str, other: &str) -> String {
 }
 
 fn fits(pattern: &str, name: &str) -> bool {
-    // MirrorMaker's way to say "all".
+    // MirrorMaker's pattern for all names.
     if pattern == ".*" {
         return true;
     }
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_found_that_two_mirrors_would_take() {
+    fn finds_name_matched_by_two_mirrors() {
         let patterns = |text: &str| Patterns(text.split_whitespace().map(str::to_owned).collect());
         for (one, other, common) in [
             ("*", ".*", Some("~")),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_taken_and_left_out() {
+    fn matches_inclusions_and_exclusions() {
         let cases: [(&[&str], &str, bool); 12] = [
             (&["*"], "", true),
             (&[".*"], "orders", true),

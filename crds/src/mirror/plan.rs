@@ -1,4 +1,4 @@
-//! What brokers are told of a KafkaMirror.
+//! The mirror plan that the controller sends to brokers.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -10,21 +10,21 @@ use super::{Claims, PartitionSet, Patterns};
 /// The mirrors of a cluster, by name.
 pub type MirrorPlans = BTreeMap<String, MirrorPlan>;
 
-/// One mirror, with what its Secrets say.
+/// The plan of one mirror, with its Secrets resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirrorPlan {
     /// Name of the KafkaMirror.
     pub name: String,
-    /// Its uid: one that is made again under the name is another mirror.
+    /// UID of the KafkaMirror. One that is re-created under the same name is a different mirror.
     pub uid: String,
-    /// How the source is reached.
+    /// Client configuration for the source.
     pub client: ClientProperties,
-    /// Which topics follow.
+    /// Mirrored topics.
     pub topics: Patterns,
-    /// Which groups.
+    /// Mirrored groups.
     pub groups: Patterns,
-    /// Which transactional ids.
+    /// Mirrored transactional ids.
     pub transactional_ids: Patterns,
     /// Topics that the mirror may claim although another mirror cut them over.
     pub reclaim: Patterns,
@@ -34,42 +34,43 @@ pub struct MirrorPlan {
     pub diverged: PartitionSet,
     /// The token with which the user confirmed the deletion of topics that vanished at the source.
     pub confirmed_deletions: String,
-    /// How far a cut, or the way back, has come.
+    /// Progress of the cutover or failback.
     pub phase: Phase,
-    /// Rises with each attempt at one: what was ready in an earlier round does not count.
+    /// Number of the cutover or failback attempt. Readiness reported in earlier rounds does not count.
     pub round: i64,
-    /// Whether the cut is made, or was made, without the source.
+    /// Whether the cutover is or was made without the source.
     pub without_source: bool,
-    /// Most bytes a second that all brokers together fetch.
+    /// Maximum bytes per second that all brokers combined fetch.
     pub bytes_per_second: Option<i64>,
-    /// Whether the source is written to after the cut.
+    /// Whether writes are copied back to the source after the cutover.
     pub keep_source_in_step: bool,
 }
 
-/// Settings of a Kafka client, `bootstrap.servers` among them, with certificates and passwords in them.
+/// Kafka client configuration, including `bootstrap.servers`, certificates and passwords.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClientProperties(pub BTreeMap<String, String>);
 
 impl fmt::Debug for ClientProperties {
-    /// Without values, for some are secrets.
+    /// Omits the values, because some are secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-/// What brokers do with requests that concern a mirror. Whether a partition takes records is said by its state alone.
+/// How brokers handle requests that concern a mirror. Only a partition's own state decides whether it accepts
+/// writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Phase {
-    /// The source serves, and requests are passed on to it.
+    /// The source serves, and requests are proxied to it.
     #[default]
     Following,
     /// A cutover has begun: requests that may end a transaction wait, and open transactions stay open.
     Draining,
-    /// Nothing is passed on, and the rest is fetched.
+    /// Nothing is proxied, and the remaining records are fetched.
     Holding,
     /// This cluster serves.
     Here,
-    /// Writes wait until the source has all that this cluster has.
+    /// A failback has begun: writes wait until the source has caught up with this cluster.
     Returning,
 }

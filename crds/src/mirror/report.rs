@@ -1,4 +1,4 @@
-//! What a broker says of a mirror.
+//! A broker's report on a mirror.
 
 use std::collections::BTreeMap;
 
@@ -13,36 +13,39 @@ use super::{Phase, TopicsReport};
 pub struct MirrorReport {
     /// Name of the KafkaMirror.
     pub name: String,
-    /// The phase in which every part of the broker has acted; none while some have not seen the newest plan.
+    /// The phase that all of the broker's tasks have applied, or `None` while some have not seen the newest
+    /// plan.
     pub phase: Option<Phase>,
     /// The round of that phase.
     pub round: i64,
-    /// What its parts have found, together.
+    /// The merged findings of the broker's tasks.
     pub found: PartReport,
-    /// In a cut without the source: topic id, number and high watermark of each partition that the broker leads.
+    /// In a cutover without the source: topic id, partition and high watermark of each partition that the
+    /// broker leads.
     pub ends: Vec<(Uuid, i32, i64)>,
 }
 
-/// What one part of a broker has found.
+/// The findings of one of a broker's mirror tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PartReport {
     /// Partitions that this broker leads and that are ready for the next phase.
     pub ready: Vec<ReadyPartition>,
-    /// What the next phase waits for, in words. It does not begin while any broker names something here.
+    /// Descriptions of what the next phase is waiting for. It does not start while any broker lists
+    /// something.
     pub waits_for: Vec<String>,
     /// Findings about which cluster owns the topics.
     pub topics: TopicsReport,
-    /// By topic, of the partitions that this broker leads.
+    /// Lag by topic, for the partitions that this broker leads.
     pub lag: BTreeMap<String, Lag>,
-    /// What people have to know.
+    /// Problems to report to the user.
     pub troubles: Vec<Trouble>,
     /// Failed checks that block the next cutover or failback.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blockers: Vec<Blocker>,
 }
 
-/// A partition that is ready, as long as its leader epoch lasts.
+/// A partition that is ready for the next phase, valid for one leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReadyPartition(
     /// Topic id.
@@ -53,24 +56,24 @@ pub struct ReadyPartition(
     pub i32,
 );
 
-/// How far partitions are behind.
+/// The mirroring lag of a set of partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Lag {
-    /// Offsets that only the source had when it was heard last.
+    /// Number of offsets that only the source had at the last contact.
     pub records: i64,
-    /// How long ago they had all that the source had.
+    /// Seconds since the partitions were last caught up.
     pub seconds: i64,
 }
 
-/// Something that is wrong.
+/// A problem with a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Trouble {
-    /// In one word, as in a condition: `SourceUnreachable`.
+    /// Condition reason, such as `SourceUnreachable`.
     pub reason: String,
     /// What happened, and what to do.
     pub message: String,
-    /// Whether a cut would lose or falsify something. Others are only told.
+    /// Whether a cutover would lose or corrupt data. Other problems are only reported.
     pub stops_cut: bool,
 }
 
@@ -98,7 +101,7 @@ impl Blocker {
 }
 
 impl Lag {
-    /// Counts further partitions in.
+    /// Adds the lag of more partitions.
     pub fn add(&mut self, other: Lag) {
         self.records = self.records.saturating_add(other.records);
         self.seconds = self.seconds.max(other.seconds);
@@ -106,7 +109,7 @@ impl Lag {
 }
 
 impl PartReport {
-    /// Takes in what another part or broker has found.
+    /// Adds the findings of another task or broker.
     pub fn merge(&mut self, other: &PartReport) {
         self.ready.extend(&other.ready);
         self.topics.merge(&other.topics);

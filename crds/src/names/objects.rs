@@ -1,20 +1,20 @@
-//! Names of the objects of a cluster. Others rely on them: see the architecture page.
+//! Names of a cluster's Kubernetes objects. They are a stable interface; see docs/architecture.md.
 
 use uuid::Uuid;
 
-/// The StatefulSet of the brokers that are in no pool, or of a pool: `demo`, `demo-large`.
+/// Returns the name of the main StatefulSet or of a pool's: `demo`, `demo-large`.
 #[must_use]
 pub fn stateful_set(cluster: &str, pool: Option<&str>) -> String {
     pool.map_or_else(|| cluster.to_owned(), |pool| format!("{cluster}-{pool}"))
 }
 
-/// The pod of a broker of that StatefulSet: `demo-0`, `demo-large-100`.
+/// Returns the name of a broker's pod: `demo-0`, `demo-large-100`.
 #[must_use]
 pub fn pod(stateful_set: &str, broker: i32) -> String {
     format!("{stateful_set}-{broker}")
 }
 
-/// The broker id in the name of a pod of `cluster`, in a pool or not.
+/// Parses the broker id from the name of a pod of `cluster`, including pods in pools.
 #[must_use]
 pub fn broker_of_pod(cluster: &str, pod: &str) -> Option<i32> {
     let (stateful_set, _) = pod.rsplit_once('-')?;
@@ -24,91 +24,93 @@ pub fn broker_of_pod(cluster: &str, pod: &str) -> Option<i32> {
     numbered(stateful_set, pod).filter(|_| pool.is_empty() || is_pool)
 }
 
-/// The Lease of a broker, in a pool or not: `demo-0`.
+/// Returns the name of a broker's Lease, which does not depend on its pool: `demo-0`.
 #[must_use]
 pub fn lease(cluster: &str, broker: i32) -> String {
     format!("{cluster}-{broker}")
 }
 
-/// The broker id in the name of a Lease of `cluster`.
+/// Parses the broker id from the name of a Lease of `cluster`.
 #[must_use]
 pub fn broker_of_lease(cluster: &str, lease: &str) -> Option<i32> {
     numbered(cluster, lease)
 }
 
-/// The headless Service that gives each pod its name: `demo`.
+/// Returns the name of the headless Service that gives pods their DNS names: `demo`.
 #[must_use]
 pub fn headless_service(cluster: &str) -> String {
     cluster.to_owned()
 }
 
-/// The Service that clients begin with: `demo-bootstrap`.
+/// Returns the name of the bootstrap Service: `demo-bootstrap`.
 #[must_use]
 pub fn bootstrap_service(cluster: &str) -> String {
     format!("{cluster}-bootstrap")
 }
 
-/// The ConfigMap with `broker.properties`: `demo`.
+/// Returns the name of the ConfigMap with `broker.properties`: `demo`.
 #[must_use]
 pub fn config_map(cluster: &str) -> String {
     cluster.to_owned()
 }
 
-/// The Secret with the listeners as brokers serve them, certificates and keys included: `demo-listeners`.
+/// Returns the name of the Secret with the resolved listeners, including certificates and keys:
+/// `demo-listeners`.
 #[must_use]
 pub fn listeners_secret(cluster: &str) -> String {
     format!("{cluster}-listeners")
 }
 
-/// The Secret with what passwords of users are checked against: `demo-credentials`.
+/// Returns the name of the Secret with the users' SCRAM credentials: `demo-credentials`.
 #[must_use]
 pub fn credentials_secret(cluster: &str) -> String {
     format!("{cluster}-credentials")
 }
 
-/// The ConfigMap with the certificate of the cluster's authority, as `ca.crt`: `demo-ca`.
+/// Returns the name of the ConfigMap with the cluster CA's certificate as `ca.crt`: `demo-ca`.
 #[must_use]
 pub fn authority_config_map(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
-/// The Secret with that authority's certificate and key, which the operator alone reads: `demo-ca`.
+/// Returns the name of the Secret with the CA's certificate and key, which only the operator reads:
+/// `demo-ca`.
 #[must_use]
 pub fn authority_secret(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
-/// The Service by which clients from outside the Kubernetes cluster come to a listener: `demo-external`.
+/// Returns the name of an external listener's Service: `demo-external`.
 #[must_use]
 pub fn external_service(cluster: &str, listener: &str) -> String {
     format!("{cluster}-{listener}")
 }
 
-/// The Service of one broker, whose address stays while pods come and go: `demo-broker-0`.
+/// Returns the name of a broker's Service, whose address is stable across pod restarts: `demo-broker-0`.
 #[must_use]
 pub fn broker_service(cluster: &str, broker: i32) -> String {
     format!("{cluster}-broker-{broker}")
 }
 
-/// The Service that answers ZooKeeper's clients: `demo-zookeeper`.
+/// Returns the name of the Service for ZooKeeper clients: `demo-zookeeper`.
 #[must_use]
 pub fn zookeeper_service(cluster: &str) -> String {
     format!("{cluster}-zookeeper")
 }
 
-/// Host name of a broker inside the Kubernetes cluster, whatever its DNS domain: `demo-broker-0.default.svc`.
+/// Returns a broker's in-cluster host name, independent of the DNS domain: `demo-broker-0.default.svc`.
 #[must_use]
 pub fn broker_host(cluster: &str, namespace: &str, broker: i32) -> String {
     format!("{}.{namespace}.svc", broker_service(cluster, broker))
 }
 
-/// A KafkaPartitions object: `demo-0`.
+/// Returns the name of a KafkaPartitions object: `demo-0`.
 #[must_use]
 pub fn partitions_object(cluster: &str, chunk: u32) -> String {
     format!("{cluster}-{chunk}")
 }
 
-/// The number of a KafkaPartitions object of `cluster`.
+/// Parses the chunk number from the name of a KafkaPartitions object of `cluster`.
 #[must_use]
 pub fn chunk_of_object(cluster: &str, object: &str) -> Option<u32> {
     numbered(cluster, object)
@@ -120,11 +122,12 @@ fn numbered<T: std::str::FromStr + ToString>(cluster: &str, name: &str) -> Optio
     (number.to_string() == digits && !digits.starts_with('-')).then_some(number)
 }
 
-/// A UUID as Kafka writes topic and cluster ids: 22 characters of URL-safe Base64 (RFC 4648) without padding.
+/// Formats a UUID like Kafka's topic and cluster ids: 22 characters of URL-safe Base64 (RFC 4648) without
+/// padding.
 #[must_use]
 pub fn kafka_uuid(id: Uuid) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    // 128 bits are 21 times six bits and two more, which stand at the top of the last six.
+    // 128 bits are 21 groups of 6 bits plus 2 bits, which become the high bits of the last group.
     let bits = id.as_u128();
     (0..22u32)
         .map(|index| {

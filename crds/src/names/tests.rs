@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::*;
 
 #[test]
-fn kafka_names_are_judged_as_kafka_does() {
+fn topic_name_validation_matches_kafka() {
     for good in ["a", "__consumer_offsets", "Orders.v1", "-", "...", &"x".repeat(249)] {
         assert_eq!(check_topic_name(good), Ok(()), "{good}");
     }
@@ -26,7 +26,7 @@ fn kafka_names_are_judged_as_kafka_does() {
 }
 
 #[test]
-fn object_names_are_the_topics_own_where_they_can_be() {
+fn object_name_equals_topic_name_if_valid() {
     assert_eq!(object_name("sample"), "sample");
     assert_eq!(object_name("orders.v1"), "orders.v1");
     let derived =
@@ -77,7 +77,7 @@ fn ids_are_written_as_kafka_writes_them() {
     }
 }
 
-/// RFC 1123 subdomain, written down a second time.
+/// Checks for an RFC 1123 subdomain, independently of the code under test.
 fn is_dns_subdomain(name: &str) -> bool {
     let alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let label = |label: &str| {
@@ -90,7 +90,7 @@ fn is_dns_subdomain(name: &str) -> bool {
 
 proptest! {
     #[test]
-    fn every_topic_has_a_legal_object_name_of_its_own(topics in prop::collection::hash_set("[aA0._-]{1,12}|[a-zA-Z0-9._-]{240,249}", 1..40)) {
+    fn object_names_are_valid_and_unique(topics in prop::collection::hash_set("[aA0._-]{1,12}|[a-zA-Z0-9._-]{240,249}", 1..40)) {
         let mut taken = HashMap::new();
         for topic in topics.iter().filter(|topic| check_topic_name(topic).is_ok()) {
             let name = object_name(topic);

@@ -1,19 +1,19 @@
 //! Names of topics in Kafka, and the names of their KafkaTopics.
 
-/// Longest name of a topic, in bytes.
+/// Maximum length of a topic name, in bytes.
 pub const MAX_TOPIC_NAME: usize = 249;
-/// Longest name of an object in Kubernetes (DNS subdomain).
+/// Maximum length of a Kubernetes object name (DNS subdomain).
 const MAX_OBJECT_NAME: usize = 253;
-/// `--` and eight hex digits.
+/// Length of the hash suffix: `--` and 8 hex digits.
 const SUFFIX: usize = 10;
 
-/// A name that Kafka refuses for a topic, in the words of Kafka's `Topic.validate`.
+/// An invalid topic name. The messages match Kafka's `Topic.validate`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
-    /// No name at all.
+    /// The name is empty.
     #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
-    /// `.` and `..` would be folders.
+    /// The name is `.` or `..`, which are not usable as directory names.
     #[error("Topic name is invalid: '{0}' is not allowed")]
     Dots(String),
     /// Longer than [`MAX_TOPIC_NAME`].
@@ -22,7 +22,7 @@ pub enum InvalidName {
         shown(.0)
     )]
     TooLong(String),
-    /// A character beyond ASCII letters, digits and `._-`.
+    /// The name has a character other than ASCII letters, digits and `._-`.
     #[error(
         "Topic name is invalid: '{}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
         shown(.0)
@@ -30,24 +30,24 @@ pub enum InvalidName {
     Characters(String),
 }
 
-/// A wrong name of any length, short enough for a message.
+/// Truncates an invalid name for use in a message.
 fn shown(name: &str) -> String {
     name.chars().take(MAX_TOPIC_NAME + 1).collect()
 }
 
-/// The topic in which share coordinators keep what share groups have acknowledged.
+/// The topic in which share coordinators store the state of share groups.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// Whether a topic belongs to the brokers themselves.
+/// Returns whether `name` is an internal topic.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | SHARE_STATE_TOPIC)
 }
 
-/// Whether Kafka takes `name` for a topic.
+/// Validates a topic name by Kafka's rules.
 ///
 /// # Errors
-/// Says what Kafka says.
+/// Returns the same error as Kafka.
 pub fn check_topic_name(name: &str) -> Result<(), InvalidName> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     match name {
@@ -59,16 +59,17 @@ pub fn check_topic_name(name: &str) -> Result<(), InvalidName> {
     }
 }
 
-/// The name as metrics have it, where `.` and `_` are one: topics that share it collide in Kafka.
+/// Returns the name with `.` replaced by `_`, as in Kafka's metrics. Topics with the same result collide.
 #[must_use]
 pub fn metric_name(name: &str) -> String {
     name.replace('.', "_")
 }
 
-/// The name of the KafkaTopic for a topic that a Kafka client makes.
+/// Returns the KafkaTopic name for a topic that a Kafka client creates.
 ///
-/// The topic's own name where Kubernetes takes it, and where it does not look derived; else the nearest legal name
-/// with a hash of the topic's name behind it: `__consumer_offsets` is `consumer-offsets--` and eight hex digits.
+/// This is the topic name if it is a valid object name and does not look derived. Otherwise it is the closest
+/// valid name plus a hash of the topic name: `__consumer_offsets` becomes `consumer-offsets--` and 8 hex
+/// digits.
 #[must_use]
 pub fn object_name(topic: &str) -> String {
     if is_object_name(topic) && !looks_derived(topic) {
@@ -77,7 +78,7 @@ pub fn object_name(topic: &str) -> String {
     derived(topic, topic)
 }
 
-/// The name to take where [`object_name`] is taken by the topic of another cluster in the namespace.
+/// Returns the fallback name for when another cluster's topic in the namespace already uses [`object_name`].
 #[must_use]
 pub fn object_name_in(cluster: &str, topic: &str) -> String {
     derived(topic, &format!("{cluster}/{topic}"))
@@ -103,7 +104,7 @@ fn derived(topic: &str, hashed: &str) -> String {
     format!("{stem}--{:08x}", fnv1a(hashed.as_bytes()))
 }
 
-/// A lower-case DNS subdomain (RFC 1123).
+/// Returns whether `name` is a lowercase DNS subdomain (RFC 1123).
 fn is_object_name(name: &str) -> bool {
     let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     let label = |label: &str| {
@@ -117,7 +118,7 @@ fn looks_derived(name: &str) -> bool {
         .is_some_and(|(_, tail)| tail.len() == 8 && tail.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
-/// FNV-1a folded to 32 bits: the same for ever, which a hash of the standard library does not promise.
+/// Computes FNV-1a folded to 32 bits. Unlike the standard library's hashes, it is stable across releases.
 fn fnv1a(bytes: &[u8]) -> u32 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in bytes {

@@ -1,5 +1,6 @@
-//! What an annotation asks for once is carried out once, although Git keeps it there and a tool puts it back: the object's status
-//! remembers it. To ask for the same again, a person adds `#` and anything to it, as in `unclean:2#2`.
+//! One-time requests in annotations. The object's status records each completed request, so it runs only once
+//! even if a GitOps tool re-applies the annotation. To repeat a request, a user appends `#` and any text, as
+//! in `unclean:2#2`.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +9,26 @@ use kube::{Resource, ResourceExt as _};
 
 use crate::{KafkaCluster, KafkaTopic, connector, names};
 
-/// Requests that were carried out, by annotation.
+/// Completed requests, by annotation.
 pub type CarriedOut = BTreeMap<String, Vec<String>>;
 
-/// Most requests that are remembered of one annotation; the oldest go first.
+/// Maximum number of requests recorded per annotation. The oldest are dropped first.
 const MAX_REQUESTS: usize = 1024;
-/// Longest request that is remembered, in bytes: no person writes longer ones.
+/// Maximum length of a recorded request, in bytes. Handwritten requests are shorter.
 const MAX_TEXT: usize = 4096;
 
-/// How the requests in an annotation are told apart.
+/// How an annotation value is split into requests.
 #[derive(Clone, Copy)]
 enum Form {
-    /// There are several, with commas between them.
+    /// Comma-separated requests.
     List,
-    /// It is one, whatever it says of brokers that are given up.
+    /// One request, ignoring its `without=` part.
     Restore,
-    /// It is one.
+    /// One request.
     Whole,
 }
 
-/// Annotations whose requests would do harm a second time.
+/// Annotations whose requests are harmful to repeat.
 const ANNOTATIONS: [(&str, Form); 7] = [
     (names::ELECT_LEADERS, Form::List),
     (names::REPLACE_BROKERS, Form::List),
@@ -38,12 +39,13 @@ const ANNOTATIONS: [(&str, Form); 7] = [
     (connector::ALTER_OFFSETS, Form::Whole),
 ];
 
-/// An object whose status remembers requests.
+/// An object whose status records completed requests.
 pub trait Remembers: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Sized {
-    /// What was carried out.
+    /// Returns the completed requests.
     fn carried_out(&self) -> Option<&CarriedOut>;
 
-    /// The object without the requests that were carried out: how the operator and brokers look at it.
+    /// Returns the object without the completed requests in its annotations, which is how the operator and
+    /// brokers read it.
     fn with_open_requests(mut self) -> Self {
         if let Some(carried_out) = self.carried_out().filter(|all| !all.is_empty()).cloned() {
             keep_open(self.annotations_mut(), &carried_out);
@@ -64,13 +66,13 @@ impl Remembers for KafkaCluster {
     }
 }
 
-/// The request without what tells it from an earlier one.
+/// Returns the request without its `#` suffix.
 #[must_use]
 pub fn plain(request: &str) -> &str {
     request.split('#').next().unwrap_or_default().trim()
 }
 
-/// Takes out of annotations what was carried out.
+/// Removes completed requests from `annotations`.
 pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &CarriedOut) {
     for (annotation, form) in ANNOTATIONS {
         let (Some(text), Some(done)) = (annotations.get(annotation), carried_out.get(annotation)) else {
@@ -88,8 +90,9 @@ pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &Carri
     }
 }
 
-/// Remembers the requests of an annotation. Elections with `@` are for one leader epoch alone, and count once by themselves;
-/// preferred ones lose nothing, and scripts ask for them again and again.
+/// Records an annotation's requests as completed. Elections with `@` are not recorded, because they apply to
+/// only one leader epoch. Neither are preferred elections, which are harmless and which scripts request
+/// repeatedly.
 pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
     let Some((_, form)) = ANNOTATIONS.iter().find(|(name, _)| *name == annotation) else { return };
     let known = carried_out.entry(annotation.to_owned()).or_default();
@@ -127,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_carried_out_is_not_asked_for_again() {
+    fn completed_requests_are_not_repeated() {
         for (annotation, text, done, left) in [
             (names::ELECT_LEADERS, "unclean:0", &[][..], Some("unclean:0")),
             (names::ELECT_LEADERS, "unclean:0", &["unclean:0"], None),
@@ -139,7 +142,7 @@ mod tests {
             ),
             (names::ELECT_LEADERS, "unclean:0#2", &["unclean:0"], Some("unclean:0#2")),
             (names::ELECT_LEADERS, "unclean:0", &["unclean:0", "unclean:0#2"], None),
-            // Each time that a client asks.
+            // A client's request runs every time.
             (names::ELECT_LEADERS, "unclean:0@3", &["unclean:0@3"], Some("unclean:0@3")),
             (names::REPLACE_BROKERS, "1,2", &["1"], Some("2")),
             (names::ELECT_LEADERS, "preferred:0", &["preferred:0"], Some("preferred:0")),
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn as_much_is_remembered_as_fits() {
+    fn recorded_requests_are_bounded() {
         let mut carried_out = CarriedOut::new();
         for number in 0..=MAX_REQUESTS {
             remember(&mut carried_out, names::REPLACE_BROKERS, &format!("1#{number}"));

@@ -1,4 +1,4 @@
-//! Objects, applied one after the other: the same name again is an update.
+//! Test objects, applied in order. A repeated name is an update.
 
 /// One `apply`.
 pub struct Case {
@@ -6,7 +6,7 @@ pub struct Case {
     pub name: &'static str,
     /// YAML.
     pub spec: &'static str,
-    /// A part of the message, where it is refused.
+    /// Part of the expected error message, if the object must be rejected.
     pub refused: Option<&'static str>,
 }
 
@@ -32,7 +32,7 @@ impl Case {
     }
 }
 
-/// A name for an object, and too long for a topic: 250 characters.
+/// A 250-character name, which is valid for an object but too long for a topic.
 const LONG: &str = concat!(
     "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx",
     "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx",
@@ -51,7 +51,8 @@ pub const CASES: &[Case] = &[
         "a",
         "{cluster: demo, partitions: 3, config: {flush.ms: '9223372036854775807', cleanup.policy: 'compact,delete'}}",
     ),
-    // What a topic that is there cannot follow: its status says so. Were it refused, tools would delete it and make it anew.
+    // Changes that cannot be applied are accepted and reported in the status. Otherwise tools would delete
+    // and re-create the topic.
     topic("a", "{cluster: demo, partitions: 2}"),
     topic("a", "{cluster: demo, partitions: 4}"),
     topic("a", "{cluster: demo2, partitions: 4}"),
@@ -146,7 +147,7 @@ pub const CASES: &[Case] = &[
     cluster("o", "{storage: {size: 1Gi}, configByBroker: {1: {num.partitions: 2}}}")
         .refused("field not declared"),
     cluster("o", "{storage: {size: 1Gi}, configByBroker: {o-1: {log.cleaner.threads: 2}}}")
-        .refused("stand under its id"),
+        .refused("must be a broker id"),
     cluster(
         "g",
         "{storage: {size: 1Gi}, configByGroup: {\"Größe: a/b\\n{c}\": {consumer.session.timeout.ms: 50000}, '1': \
@@ -157,7 +158,7 @@ pub const CASES: &[Case] = &[
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {share.session.timeout: 50000}}}")
         .refused("field not declared"),
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {'': {consumer.session.timeout.ms: 50000}}}")
-        .refused("under its id"),
+        .refused("non-empty group id"),
     cluster("demo-bootstrap", "{storage: {size: 1Gi}}").refused("must not end with -bootstrap"),
     cluster("1a", "{storage: {size: 1Gi}}").refused("at most 48 characters"),
     cluster("a.b", "{storage: {size: 1Gi}}").refused("at most 48 characters"),
@@ -175,10 +176,10 @@ pub const CASES: &[Case] = &[
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092}, {name: a, port: 9093}]}")
         .refused("duplicate entries for key"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092}, {name: b, port: 9092}]}")
-        .refused("each listener has a port of its own"),
-    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9091}]}").refused("9091 and 9404 are taken"),
-    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9404}]}").refused("9091 and 9404 are taken"),
-    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: bootstrap, port: 9092}]}").refused("a Service has that name"),
+        .refused("each listener must have a unique port"),
+    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9091}]}").refused("9091 and 9404 are reserved"),
+    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9404}]}").refused("9091 and 9404 are reserved"),
+    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: bootstrap, port: 9092}]}").refused("reserved for the bootstrap Service"),
     cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {listener: a}, listeners: [{name: a, port: 9092}]}"),
     cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {}}"),
     cluster("s", "{storage: {size: 1Gi}, schemaRegistry: {port: 9092}}").refused("a port of its own"),
@@ -223,7 +224,7 @@ pub const CASES: &[Case] = &[
         "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, tls: true, authentication: {type: oauth, \
          validIssuerUri: id.example}}]}",
     )
-    .refused("begins with https://"),
+    .refused("must start with https://"),
     cluster(
         "t",
         "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, configuration: {brokerCertChainAndKey: {secretName: \
@@ -244,7 +245,7 @@ pub const CASES: &[Case] = &[
     user("alice", "{cluster: other}"),
     user("alice", "{cluster: demo, userName: bob}"),
     user("bob", "{cluster: demo, authentication: {type: tls, password: {valueFrom: {secretKeyRef: {name: a, key: b}}}}}")
-        .refused("is for users with a password"),
+        .refused("requires type scram-sha-512"),
     user("bob", "{cluster: demo, authentication: {type: kerberos}}").refused("supported values"),
     user(
         "everybody",
@@ -253,6 +254,6 @@ pub const CASES: &[Case] = &[
     ),
     user("bob", "{cluster: demo, authorization: {acls: [{resource: {type: topic}, operations: [Read]}]}}")
         .refused("needs resource.name"),
-    user("bob", "{cluster: demo, userName: 'User:bob'}").refused("the name alone"),
+    user("bob", "{cluster: demo, userName: 'User:bob'}").refused("must not have the User: prefix"),
     user("bob", "{cluster: demo, authorization: {acls: [{resource: {type: cluster}, operations: [Describe]}]}}"),
 ];

@@ -1,4 +1,4 @@
-//! What `milena convert` prints for its samples, as its own tests keep it.
+//! Validates the expected output files of `milena convert` against the API server.
 
 use std::{fs, path::Path};
 
@@ -7,7 +7,7 @@ use kube::core::GroupVersionKind;
 use kube::{Api, Client};
 use milena_crds::{GROUP, VERSION};
 
-/// The API server takes every object, and drops no field of it.
+/// Checks that the API server accepts every object without dropping a field.
 pub async fn check_all(client: &Client) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/milena-convert/tests/convert/files");
     let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());

@@ -1,4 +1,4 @@
-//! What a real API server takes and refuses.
+//! Tests CRD validation against a real API server.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod cases;
@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use milena_crds::{GROUP, KafkaTopic, VERSION, settings::MAX_VALUE};
 
 #[tokio::test(flavor = "current_thread")]
-async fn the_api_server_takes_what_is_valid_and_refuses_what_is_not() {
+async fn api_server_accepts_valid_and_rejects_invalid_objects() {
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
     plane.install().await;
@@ -33,7 +33,8 @@ async fn the_api_server_takes_what_is_valid_and_refuses_what_is_not() {
     converted::check_all(&plane.client).await;
 }
 
-/// `kafka-reassign-partitions.sh --throttle` names each replica, up to the longest value that Kafka takes.
+/// Checks Kafka's maximum value length, which `kafka-reassign-partitions.sh --throttle` can reach by listing
+/// each replica.
 async fn long_values(client: &Client) {
     let of = |bytes: usize| {
         let others = "0:1,".repeat(bytes / 4 - 1);
@@ -46,7 +47,7 @@ async fn long_values(client: &Client) {
     assert!(refused.contains("Too long"), "{}", refused.chars().take(300).collect::<String>());
 }
 
-/// The scale subresource, the field selector and the defaults.
+/// Checks the scale subresource, the field selector and the defaults.
 async fn subresources(client: &Client) {
     let clusters: Api<milena_crds::KafkaCluster> = Api::default_namespaced(client.clone());
     let scale = serde_json::json!({ "spec": { "replicas": 5 } });
@@ -62,7 +63,7 @@ async fn subresources(client: &Client) {
     assert!(minimal.topic_id().is_some());
 }
 
-/// As `kubectl apply --server-side` does: unknown fields are errors.
+/// Applies an object like `kubectl apply --server-side`, rejecting unknown fields.
 async fn apply(client: &Client, kind: &str, name: &str, spec: &str) -> Result<DynamicObject, String> {
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, VERSION, kind));
     let api: Api<DynamicObject> = Api::default_namespaced_with(client.clone(), &resource);

@@ -1,5 +1,5 @@
 //! The KafkaCluster resource: brokers, their storage and their configuration.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 mod object_storage;
@@ -85,7 +85,7 @@ pub const MAX_VOLUMES: i32 = 16;
         name = "Under-Replicated",
         type_ = "integer",
         json_path = ".status.underReplicatedPartitions",
-        description = "Partitions of which some replica is not in sync"
+        description = "Partitions with an out-of-sync replica"
     ),
     printcolumn(
         name = "Image",
@@ -292,7 +292,7 @@ pub struct KafkaClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Brokers that have a pod.
@@ -355,8 +355,8 @@ pub struct KafkaClusterStatus {
     /// a day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_topics: Vec<MissingTopic>,
-    /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-    /// nothing new; with `#` and anything behind it, it does.
+    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CarriedOut,
 }

@@ -1,5 +1,5 @@
 //! The KafkaConnect resource: Apache Kafka Connect workers. The fields follow Strimzi's.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::borrow::Cow;
@@ -39,7 +39,7 @@ pub const CONNECT: &str = "milena.dev/connect";
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(
         name = "Workers",
@@ -57,7 +57,7 @@ pub const CONNECT: &str = "milena.dev/connect";
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "Why, in one word"
+        description = "Reason of the Ready condition"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -105,11 +105,11 @@ pub struct KafkaConnectSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249))]
     pub config_storage_topic: Option<String>,
-    /// The topic with the offsets of source connectors. Left out: <groupId>-offsets.
+    /// The topic with the offsets of source connectors. Default: <groupId>-offsets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249))]
     pub offset_storage_topic: Option<String>,
-    /// The topic with the states of connectors and tasks. Left out: <groupId>-status.
+    /// The topic with the states of connectors and tasks. Default: <groupId>-status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249))]
     pub status_storage_topic: Option<String>,
@@ -187,7 +187,7 @@ pub enum ArtifactType {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkerPod {
-    /// Labels to add to the pods. Those that the operator sets win.
+    /// Labels to add to the pods. The operator's own take precedence.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Annotations to add to the pods.
@@ -218,7 +218,8 @@ pub struct WorkerPod {
     /// Secrets for pulling images, each as {name: …}.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub image_pull_secrets: Vec<PodPart>,
-    /// The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
+    /// The pod's securityContext, merged over the operator's defaults. `{}` lets the platform choose the
+    /// user and groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodPart>,
     /// The worker container's securityContext, merged over the operator's defaults.
@@ -227,7 +228,7 @@ pub struct WorkerPod {
     /// Environment variables of the worker, as in a container's env.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<PodPart>,
-    /// Further volumes, as in a pod's volumes.
+    /// Additional volumes, as in a pod's volumes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<PodPart>,
     /// Additional mounts of the worker container, as in a container's volumeMounts.
@@ -283,7 +284,7 @@ pub struct KafkaConnectStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Workers that have a pod.

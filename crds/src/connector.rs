@@ -1,5 +1,5 @@
 //! KafkaConnector: one connector on the workers of a KafkaConnect.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub const ALTER_OFFSETS: &str = "milena.dev/alter-offsets";
         name = "Connect",
         type_ = "string",
         json_path = ".spec.connect",
-        description = "Its KafkaConnect"
+        description = "Name of the KafkaConnect"
     ),
     printcolumn(
         name = "Ready",
@@ -146,7 +146,7 @@ pub struct KafkaConnectorStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// source or sink.
@@ -177,8 +177,8 @@ pub struct KafkaConnectorStatus {
     /// Time of the next automatic restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_restart: Option<Time>,
-    /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-    /// nothing new; with `#` and anything behind it, it does.
+    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CarriedOut,
 }

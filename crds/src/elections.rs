@@ -27,7 +27,7 @@ pub enum ElectionType {
 pub struct Wish {
     /// Election type.
     pub kind: ElectionType,
-    /// Number of the partition.
+    /// Partition number.
     pub partition: i32,
     /// The leader epoch that the request applies to, or `None` for any.
     pub leader_epoch: Option<i32>,

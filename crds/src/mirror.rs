@@ -1,6 +1,6 @@
 //! The KafkaMirror resource: mirrors topics and groups from another Kafka cluster (the source) until the
 //! cutover.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 mod patterns;
@@ -42,7 +42,7 @@ use crate::ConfigValue;
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(
         name = "Serving",
@@ -72,7 +72,7 @@ use crate::ConfigValue;
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "Why, in one word"
+        description = "Reason of the Ready condition"
     ),
     printcolumn(
         name = "Topics",
@@ -157,7 +157,7 @@ pub struct KafkaMirrorStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Progress of the cutover or failback.
@@ -183,7 +183,7 @@ pub struct KafkaMirrorStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MissingRecords {
-    /// Kafka's name of the topic.
+    /// Kafka topic name.
     pub topic: String,
     /// How many records are known to be missing.
     pub records: i64,
@@ -200,7 +200,7 @@ pub struct MissingRecords {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MirroredTopic {
-    /// Kafka's name of the topic.
+    /// Kafka topic name.
     pub name: String,
     /// Records that only the source has.
     pub records_behind: i64,

@@ -1,4 +1,5 @@
-//! The state of one partition: its text in KafkaPartitions, and the changes that the coordination rules allow.
+//! The state of one partition: its text form in KafkaPartitions, and the transitions that docs/rules.md
+//! allows.
 
 mod mirror;
 mod offline;
@@ -25,9 +26,9 @@ pub use restore::Recollection;
 pub use text::ParseError;
 pub use transition::{Illegal, NotPossible, check_transition};
 
-/// Most replicas that one partition may have.
+/// Maximum number of replicas per partition.
 pub const MAX_REPLICAS: usize = 64;
-/// Longest text of a partition's state that is read, in bytes.
+/// Maximum length of a serialized partition state, in bytes.
 pub const MAX_TEXT: usize = 8192;
 
 /// Generation of a data directory: it changes whenever the log may have lost what the broker acknowledged.
@@ -35,13 +36,13 @@ pub const MAX_TEXT: usize = 8192;
 /// Text form `9f2c41d7-1`: the disk id in eight hex digits, the number of unclean starts in decimal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation {
-    /// Drawn at random when the directory is made.
+    /// Random id, chosen when the directory is created.
     pub disk: u32,
-    /// Starts without a clean-shutdown marker on another boot of the machine.
+    /// Number of starts without a clean-shutdown marker after a reboot of the machine.
     pub unclean_starts: u32,
 }
 
-/// An entry of ISR or ELR: a broker, and the generation of the log that counts.
+/// An ISR or ELR entry: a broker, and the log generation that the membership applies to.
 ///
 /// Text form `0.9f2c41d7-1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,25 +55,26 @@ pub struct Member {
 
 /// The state of one partition.
 ///
-/// Text form, exactly one space between fields:
-/// `replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=`; without a leader
-/// `leader=none`; while it moves to other brokers with ` adding=3 removing=1` behind that; while it follows another
-/// cluster with ` mirror=old-kafka` at the end. What is read holds the invariants of [`PartitionState::validate`].
+/// Text form, with exactly one space between fields:
+/// `replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,1.11d09ac2-0 elr=`.
+/// An offline partition has `leader=none`. A reassignment appends `adding=3 removing=1`, and a mirrored
+/// partition ends with `mirror=old-kafka`. Parsed states satisfy [`PartitionState::validate`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionState {
-    /// Brokers that hold a replica, in order of preference as leader; while it moves those of before and of after.
+    /// Brokers that hold a replica, in order of preference as leader. Includes old and new replicas during a
+    /// reassignment.
     pub replicas: Vec<i32>,
     /// The leader; `None` while the partition is offline.
     pub leader: Option<i32>,
-    /// Rises on every change of leader and whenever a restarted broker leads again.
+    /// Incremented on every leader change and whenever a restarted broker leads again.
     pub leader_epoch: i32,
-    /// Rises by one on every change.
+    /// Incremented by 1 on every change.
     pub partition_epoch: i32,
     /// In-sync replicas, in replica order.
     pub isr: Vec<Member>,
     /// Eligible leader replicas (KIP-966), in replica order.
     pub elr: Vec<Member>,
-    /// Replicas that it did not have before it began to move (KIP-455), in replica order.
+    /// Replicas that a reassignment is adding (KIP-455), in replica order.
     pub adding: Vec<i32>,
     /// Replicas that leave once all others are in sync, in replica order.
     pub removing: Vec<i32>,
@@ -90,36 +92,37 @@ pub struct PartitionKey {
 }
 
 impl PartitionState {
-    /// The generation with which `broker` stands in the ISR.
+    /// Returns the generation of `broker`'s ISR entry, if it has one.
     #[must_use]
     pub fn in_isr(&self, broker: i32) -> Option<Generation> {
         find(&self.isr, broker)
     }
 
-    /// The generation with which `broker` stands in the ELR.
+    /// Returns the generation of `broker`'s ELR entry, if it has one.
     #[must_use]
     pub fn in_elr(&self, broker: i32) -> Option<Generation> {
         find(&self.elr, broker)
     }
 
-    /// Whether it is not known which replicas were in sync: logs were found without the state that they had. Of such a
-    /// partition the log that goes furthest leads, once all replicas have said how far theirs go (rule 8).
+    /// Returns whether the ISR is unknown because logs were found without their state. The longest log then
+    /// becomes leader, after all replicas have reported their log end (rule 8).
     #[must_use]
     pub fn is_unproven(&self) -> bool {
         self.isr.is_empty() && self.elr.is_empty()
     }
 
-    /// Whether fewer replicas are in sync than there are; those that are being added do not count, as in Kafka.
+    /// Returns whether some replica is out of sync. As in Kafka, replicas that are being added do not count.
     #[must_use]
     pub fn is_under_replicated(&self) -> bool {
         self.isr.len() < self.replicas.len().saturating_sub(self.adding.len())
     }
 
-    /// What holds of every state: replicas are distinct and some, epochs are not negative, ISR and ELR are disjoint
-    /// sets of replicas in replica order, the leader is in the ISR, and a move keeps some and leaves some.
+    /// Checks the invariants: replicas are non-empty and distinct, epochs are not negative, ISR and ELR are
+    /// disjoint subsets of the replicas in replica order, the leader is in the ISR, and a reassignment
+    /// neither adds nor removes all replicas.
     ///
     /// # Errors
-    /// Says which of these does not hold.
+    /// Returns the violated invariant.
     pub fn validate(&self) -> Result<(), &'static str> {
         if self.replicas.is_empty() || self.replicas.len() > MAX_REPLICAS {
             return Err("the number of replicas is out of bounds");
@@ -135,16 +138,16 @@ impl PartitionState {
             return Err("ISR and ELR must be replicas, in replica order");
         }
         if !self.is_part_of_replicas(&self.adding) || !self.is_part_of_replicas(&self.removing) {
-            return Err("replicas that are added or removed must be some of the replicas, in replica order");
+            return Err("adding and removing must be proper subsets of the replicas, in replica order");
         }
         if self.adding.iter().any(|id| self.removing.contains(id)) {
-            return Err("a replica is added and removed");
+            return Err("a replica is both added and removed");
         }
         if self.isr.iter().any(|member| self.in_elr(member.broker).is_some()) {
             return Err("a replica is in ISR and ELR");
         }
         if self.mirror.as_ref().is_some_and(|name| name.is_empty() || name.contains([' ', '='])) {
-            return Err("the mirror's name is none");
+            return Err("the mirror name is invalid");
         }
         match self.leader {
             Some(leader) if self.in_isr(leader).is_none() => Err("the leader is not in the ISR"),
@@ -152,13 +155,13 @@ impl PartitionState {
         }
     }
 
-    /// Whether `ids` are some of the replicas, but not all, in their order.
+    /// Returns whether `ids` is a proper subsequence of the replicas.
     fn is_part_of_replicas(&self, ids: &[i32]) -> bool {
         let mut replicas = self.replicas.iter();
         ids.len() < self.replicas.len() && ids.iter().all(|id| replicas.any(|replica| replica == id))
     }
 
-    /// Whether `members` is a subsequence of the replicas.
+    /// Returns whether `members` is a subsequence of the replicas.
     fn in_replica_order(&self, members: &[Member]) -> bool {
         let mut replicas = self.replicas.iter();
         members.iter().all(|member| replicas.any(|id| *id == member.broker))

@@ -1,5 +1,5 @@
 //! The KafkaPartitions resource: the state of up to 256 partitions. Only Milena writes it.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub const RUN: usize = 64;
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]

@@ -1,5 +1,5 @@
 //! KafkaSchema: the newest version of a subject in a cluster's schema registry.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(
         name = "Subject",
@@ -56,7 +56,7 @@ use serde::{Deserialize, Serialize};
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "Why, in one word"
+        description = "Reason of the Ready condition"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -164,7 +164,7 @@ pub struct KafkaSchemaStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The subject.

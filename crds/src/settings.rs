@@ -1,7 +1,8 @@
-//! Every setting of topics and groups in Kafka 4.4, and the settings of brokers that work here or that users commonly set.
+//! Config definitions: all topic and group configs of Kafka 4.4, and the broker configs that are supported or
+//! commonly set.
 //!
-//! One table answers DescribeConfigs, checks CreateTopics, AlterConfigs and the command line, makes the schema that
-//! the API server checks with, and is the page docs/settings.md.
+//! The same tables serve DescribeConfigs, validate CreateTopics, AlterConfigs and the command line, and
+//! generate the CRD schema and docs/settings.md.
 
 mod broker;
 mod docs;
@@ -40,137 +41,139 @@ pub(crate) use schema::{broker_config_schema, groups_config_schema, own_config_s
 pub use topic::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
 pub use usual::usual;
 
-/// Longest value of a setting, in bytes: Kafka's limit, too.
+/// Maximum length of a config value, in bytes. Kafka has the same limit.
 pub const MAX_VALUE: usize = 32_767;
 
-/// One setting.
+/// The definition of one config.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// Kafka's name.
+    /// Kafka's config key.
     pub name: &'static str,
-    /// What values it takes.
+    /// Type and allowed values.
     pub kind: SettingType,
     /// Kafka's default, as text; `None` where Kafka has none (null).
     pub default: Option<&'static str>,
-    /// What it does, in one or two sentences.
+    /// User-facing description, in one or two sentences.
     pub doc: &'static str,
-    /// How much attention it deserves.
+    /// Kafka's importance level.
     pub importance: Importance,
-    /// Whether a running broker takes a new value.
+    /// How a new value takes effect.
     pub update: Update,
-    /// What it does today.
+    /// Whether Milena implements the config.
     pub effect: Effect,
-    /// Of a topic's or group's setting: the broker settings that give its default, the first that is set wins.
+    /// For a topic or group config: the broker configs that supply its default, in order of precedence.
     pub synonyms: &'static [Synonym],
-    /// Whether Kafka leaves it out of its documentation, or lacks it: it is shown only where it is set.
+    /// Whether Kafka lacks or does not document the config. Such a config is shown only if it is set.
     pub is_internal: bool,
 }
 
-/// Kafka's rank of a setting.
+/// Kafka's importance level of a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Importance {
-    /// Most users think about it.
+    /// Relevant to most users.
     High,
-    /// Some users think about it.
+    /// Relevant to some users.
     Medium,
     /// For tuning.
     Low,
 }
 
-/// Whether a running broker takes a new value.
+/// How a new value of a config takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// At once, whether Kafka's clients set it or people do in the KafkaCluster.
+    /// Immediately, whether it is set by a Kafka client or in the KafkaCluster.
     Dynamic,
-    /// At once where people set it in the KafkaCluster; not by clients, as in Kafka.
+    /// Immediately if it is set in the KafkaCluster. As in Kafka, clients cannot set it.
     InObject,
-    /// After a restart, which the operator does one broker at a time.
+    /// After a rolling restart, which the operator performs.
     Restart,
 }
 
-/// What a setting does today.
+/// Whether Milena implements a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// What Kafka does with it.
+    /// It behaves as in Kafka.
     Works,
-    /// Every value that Kafka takes is taken, stored and shown, and changes nothing: says why.
+    /// Valid values are accepted, stored and shown, but have no effect. Contains the reason.
     None(&'static str),
-    /// Only the default is taken: says why, and what to do.
+    /// Only the default is accepted. Contains the reason and what to do.
     DefaultOnly(&'static str),
 }
 
-/// A broker setting from which a topic setting takes its default.
+/// A broker config that supplies the default of a topic or group config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Synonym {
-    /// Name of the broker setting.
+    /// Key of the broker config.
     pub name: &'static str,
-    /// What to multiply its value with; a negative value stands for "no limit" and is -1 in any unit.
+    /// Factor that converts to the unit of the topic config. Negative values mean unlimited and convert to
+    /// -1.
     pub unit: i64,
 }
 
-/// A setting or value that is not taken. The message names the value and what is allowed.
+/// An invalid config key or value. The message names the value and what is allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// There is no such setting.
+    /// The key is unknown.
     #[error("Unknown {scope} config name: {name}{hint}")]
     Unknown {
         /// `topic`, `broker` or `group`.
         scope: &'static str,
-        /// The name as given, cut where it is very long.
+        /// The given key, truncated if it is very long.
         name: String,
-        /// The nearest known name, or why Kafka's setting is none here.
+        /// The closest known key, or why Milena does not support this Kafka config.
         hint: String,
     },
-    /// The setting does not take this value.
+    /// The value is invalid.
     #[error("Invalid value {value} for configuration {name}: {why}")]
     Value {
-        /// Name of the setting.
+        /// The config key.
         name: &'static str,
-        /// The value as given, cut where it is very long.
+        /// The given value, truncated if it is very long.
         value: String,
         /// What is wrong with it, and what is allowed.
         why: String,
     },
-    /// Not while brokers run, or not for one of them.
+    /// The config cannot be updated dynamically, or not per broker.
     #[error("Cannot update these configs {how}: [{name}]. {instead}")]
     Fixed {
-        /// Name of the setting.
+        /// The config key.
         name: &'static str,
-        /// How it cannot be changed.
+        /// The kind of update that is not allowed.
         how: &'static str,
-        /// Where it can.
+        /// Where to change it instead.
         instead: &'static str,
     },
-    /// Two settings contradict each other.
+    /// Two configs contradict each other.
     #[error("{0}")]
     Conflict(String),
 }
 
-/// The topic setting of this name.
+/// Looks up a topic config.
 #[must_use]
 pub fn topic_setting(name: &str) -> Option<&'static Setting> {
     find(TOPIC_SETTINGS, name)
 }
 
-/// A checked value of a topic setting as it is stored: the schema of the custom resources takes only the plain form.
+/// Returns a validated topic config value in canonical form, which is the only form that the CRD schema
+/// accepts.
 #[must_use]
 pub fn canonical(name: &str, value: &str) -> String {
     topic_setting(name).map_or_else(|| value.to_owned(), |setting| setting.kind.canonical(value))
 }
 
-/// The broker setting of this name.
+/// Looks up a broker config.
 #[must_use]
 pub fn broker_setting(name: &str) -> Option<&'static Setting> {
     find(BROKER_SETTINGS, name)
 }
 
-/// Tables are sorted by name, and a test says so.
+/// Looks up a config by binary search. A test checks that the tables are sorted.
 fn find(table: &'static [Setting], name: &str) -> Option<&'static Setting> {
     table.binary_search_by(|setting| setting.name.cmp(name)).ok().and_then(|index| table.get(index))
 }
 
 impl Setting {
-    /// Whether this setting takes `value`.
+    /// Validates `value` for this config.
     ///
     /// # Errors
     /// [`SettingError::Value`] says what is wrong and what is allowed.
@@ -191,7 +194,7 @@ impl Setting {
     }
 }
 
-/// Whether a topic takes this setting with this value.
+/// Validates one topic config.
 ///
 /// # Errors
 /// [`SettingError::Unknown`] or [`SettingError::Value`].
@@ -199,7 +202,7 @@ pub fn check_topic(name: &str, value: &str) -> Result<(), SettingError> {
     topic_setting(name).ok_or_else(|| unknown("topic", TOPIC_SETTINGS, name))?.check(value)
 }
 
-/// Whether a broker takes this setting with this value.
+/// Validates one broker config.
 ///
 /// # Errors
 /// [`SettingError::Unknown`] or [`SettingError::Value`].
@@ -207,10 +210,10 @@ pub fn check_broker(name: &str, value: &str) -> Result<(), SettingError> {
     broker_setting(name).ok_or_else(|| unknown("broker", BROKER_SETTINGS, name))?.check(value)
 }
 
-/// Whether a topic takes these settings, each and together.
+/// Validates topic configs, individually and in combination.
 ///
 /// # Errors
-/// The first error, in order of names.
+/// Returns the first error in key order.
 pub fn check_topic_config(config: &BTreeMap<String, ConfigValue>) -> Result<(), SettingError> {
     for (name, value) in config {
         check_topic(name, value.as_str())?;
@@ -225,18 +228,18 @@ pub fn check_topic_config(config: &BTreeMap<String, ConfigValue>) -> Result<(), 
     }
 }
 
-/// Whether brokers take these settings.
+/// Validates broker configs.
 ///
 /// # Errors
-/// The first error, in order of names.
+/// Returns the first error in key order.
 pub fn check_broker_config(config: &BTreeMap<String, ConfigValue>) -> Result<(), SettingError> {
     config.iter().try_for_each(|(name, value)| check_broker(name, value.as_str()))
 }
 
-/// Longest piece of a wrong name or value that an error repeats, in characters.
+/// Maximum number of characters of a key or value that an error quotes.
 const SHOWN: usize = 100;
 
-/// A name or value as messages repeat it: cut where it is very long.
+/// Truncates a key or value for use in a message.
 #[must_use]
 pub fn shown(text: &str) -> String {
     match text.char_indices().nth(SHOWN) {
@@ -252,18 +255,18 @@ fn unknown(scope: &'static str, table: &[Setting], name: &str) -> SettingError {
     let hint = if let Some(refusal) = refused::refusal(refused, &name) {
         format!(": {}", refusal.why)
     } else if other.is_some() && scope == "topic" {
-        ": it is a setting of brokers (KafkaCluster, spec.config)".to_owned()
+        ": it is a broker config (KafkaCluster, spec.config)".to_owned()
     } else if other.is_some() {
-        ": it is a setting of topics (KafkaTopic, spec.config)".to_owned()
+        ": it is a topic config (KafkaTopic, spec.config)".to_owned()
     } else {
-        // Brokers' settings of groups have this in front.
+        // The broker-level equivalents of group configs have this prefix.
         let name = if scope == "group" { name.trim_start_matches("group.") } else { &name };
         nearest(table, name).map(|known| format!("; did you mean {known}?")).unwrap_or_default()
     };
     SettingError::Unknown { scope, name, hint }
 }
 
-/// Most edits between a name and the one that it was meant to be.
+/// Maximum edit distance for a "did you mean" suggestion.
 const NEAR: usize = 3;
 
 fn nearest(table: &[Setting], name: &str) -> Option<&'static str> {
@@ -271,7 +274,7 @@ fn nearest(table: &[Setting], name: &str) -> Option<&'static str> {
     table.iter().map(|s| near(s.name)).filter(|(edits, _)| *edits <= NEAR).min().map(|(_, known)| known)
 }
 
-/// Levenshtein distance, one row at a time.
+/// Computes the Levenshtein distance, one row at a time.
 fn edits(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.chars().count()).collect();
     for (i, x) in a.chars().enumerate() {

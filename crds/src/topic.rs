@@ -1,5 +1,5 @@
 //! The KafkaTopic resource, created by a user or on behalf of a Kafka client.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 pub mod requests;
@@ -36,7 +36,7 @@ pub const MAX_PARTITIONS: i32 = 10_000;
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(
         name = "Partitions",
@@ -66,13 +66,13 @@ pub const MAX_PARTITIONS: i32 = 10_000;
         name = "Under-Replicated",
         type_ = "integer",
         json_path = ".status.underReplicatedPartitions",
-        description = "Partitions of which some replica is not in sync"
+        description = "Partitions with an out-of-sync replica"
     ),
     printcolumn(
         name = "Reason",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
-        description = "Why, in one word",
+        description = "Reason of the Ready condition",
         priority = 1
     ),
     printcolumn(
@@ -130,7 +130,7 @@ pub struct KafkaTopicStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The KafkaCluster that has the topic's partitions.
@@ -139,7 +139,7 @@ pub struct KafkaTopicStatus {
     /// The topic id. A topic that is re-created under the same name gets a new id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_id: Option<String>,
-    /// Kafka's name of the topic.
+    /// Kafka topic name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_name: Option<String>,
     /// Partitions that exist.
@@ -151,14 +151,14 @@ pub struct KafkaTopicStatus {
     /// Partitions without a leader.
     #[serde(default)]
     pub offline_partitions: i32,
-    /// Partitions of which some replica is not in sync.
+    /// Partitions with an out-of-sync replica.
     #[serde(default)]
     pub under_replicated_partitions: i32,
     /// Partitions that are being reassigned, including changes of the replication factor.
     #[serde(default)]
     pub reassigning_partitions: i32,
-    /// Requests that were carried out, by the annotation that asked for them. One that stands there still, or again, asks for
-    /// nothing new; with `#` and anything behind it, it does.
+    /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
+    /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub carried_out: CarriedOut,
 }

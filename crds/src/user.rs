@@ -1,5 +1,5 @@
 //! The KafkaUser resource: a principal with credentials, ACLs and quotas. The fields follow Strimzi's.
-// Columns of one type look like attributes given twice.
+// Clippy mistakes printer columns of the same type for duplicated attributes.
 #![allow(clippy::duplicated_attributes)]
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Its KafkaCluster"
+        description = "Name of the KafkaCluster"
     ),
     printcolumn(
         name = "Authentication",
@@ -283,7 +283,7 @@ pub struct SharedQuotas {
 }
 
 /// Cluster-wide authorization: `spec.authorization` of a KafkaCluster.
-// Atomic for the sake of `{}`, as `spec.zookeeper` is.
+// Atomic to preserve `{}`; see `ZooKeeper`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
@@ -305,7 +305,7 @@ pub struct KafkaUserStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// The generation of the spec that this status speaks of.
+    /// The spec generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The KafkaCluster that the user belongs to. Set once the user can authenticate there.

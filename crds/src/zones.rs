@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub type RangesByZone = BTreeMap<String, Vec<String>>;
 
 /// Configuration for reducing cross-zone traffic.
-// Atomic for the sake of `{}`, as `spec.zookeeper` is.
+// Atomic to preserve `{}`; see `ZooKeeper`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]

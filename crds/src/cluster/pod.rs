@@ -12,10 +12,10 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodOptions {
-    /// Labels to add to the pods. Those that the operator sets win.
+    /// Labels to add to the pods. The operator's own take precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations to add to the pods. Those that the operator sets win.
+    /// Annotations to add to the pods. The operator's own take precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
     /// Labels that a node must have.
@@ -37,7 +37,8 @@ pub struct PodOptions {
     /// Secrets for pulling the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_pull_secrets: Vec<LocalObjectReference>,
-    /// The pod's securityContext, laid over the operator's. `{}` leaves user and groups to the platform.
+    /// The pod's securityContext, merged over the operator's defaults. `{}` lets the platform choose the
+    /// user and groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodPart>,
     /// The broker container's securityContext, merged over the operator's defaults.
@@ -46,7 +47,7 @@ pub struct PodOptions {
     /// Additional environment variables of the broker, as in a container's env.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<PodPart>,
-    /// Further volumes, as in a pod's volumes.
+    /// Additional volumes, as in a pod's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<PodPart>,
     /// Additional mounts of the broker container, as in a container's volumeMounts.

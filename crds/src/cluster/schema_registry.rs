@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::names;
 
 /// The brokers' schema registry.
-// Atomic for the sake of `{}`, as `spec.zookeeper` is.
+// Atomic to preserve `{}`; see `ZooKeeper`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {

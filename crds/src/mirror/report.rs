@@ -50,7 +50,7 @@ pub struct PartReport {
 pub struct ReadyPartition(
     /// Topic id.
     pub Uuid,
-    /// Number of the partition.
+    /// Partition number.
     pub i32,
     /// Leader epoch.
     pub i32,

@@ -1,14 +1,15 @@
-//! A partition begins to follow another cluster, or ends to (rule 15).
+//! The transitions that start and stop mirroring a partition (rule 15).
 
 use std::sync::Arc;
 
 use super::{NotPossible, PartitionState};
 
 impl PartitionState {
-    /// This state with `mirror=` set or taken off. The leader epoch stays, so no client sees an error.
+    /// Returns this state with `mirror=` set or cleared. The leader epoch is unchanged, so clients see no
+    /// error.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] if the state says that already.
+    /// [`NotPossible::Nothing`] if the state already has that value.
     pub fn with_mirror(&self, mirror: Option<Arc<str>>) -> Result<Self, NotPossible> {
         if self.mirror == mirror {
             return Err(NotPossible::Nothing);

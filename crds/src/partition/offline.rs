@@ -1,4 +1,4 @@
-//! The partitions that a broker cannot serve, as its Lease names them.
+//! The list of partitions that a broker cannot serve, stored in its Lease.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -9,19 +9,19 @@ use super::{
     text::{self, wrong},
 };
 
-/// Longest text, in bytes: it is written with each renewal of the Lease.
+/// Maximum length of the text, in bytes. It is limited because every renewal rewrites the Lease.
 const MAX_TEXT: usize = 32 * 1024;
 
-/// Partitions whose log a broker cannot use: their log directory is out of service, or they cannot be opened. Others may
-/// lead them.
+/// Partitions whose log a broker cannot use, because the log directory is offline or the log cannot be
+/// opened. Other brokers may take over their leadership.
 ///
-/// Text form: topic ids with the numbers of partitions, `<topic id>/0,3;<topic id>/1`, in their order; nothing where all
-/// is well; `*` for more than fits into 32 KiB: then nothing at all is led by that broker.
+/// Text form: sorted topic ids with partition numbers, `<topic id>/0,3;<topic id>/1`, or empty if there are
+/// none. If the list exceeds 32 KiB it becomes `*`, and the broker leads no partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Offline {
-    /// These.
+    /// The listed partitions.
     These(BTreeSet<PartitionKey>),
-    /// Too many to name.
+    /// Too many partitions to list.
     All,
 }
 
@@ -32,14 +32,14 @@ impl Default for Offline {
 }
 
 impl Offline {
-    /// These partitions, as far as they can be named.
+    /// Creates the list, or [`Self::All`] if it would be too long.
     #[must_use]
     pub fn named(partitions: BTreeSet<PartitionKey>) -> Self {
         let these = Self::These(partitions);
         if these.to_string().len() > MAX_TEXT { Self::All } else { these }
     }
 
-    /// Whether the partition is one of them.
+    /// Returns whether the partition is offline.
     #[must_use]
     pub fn contains(&self, key: &PartitionKey) -> bool {
         match self {
@@ -48,13 +48,13 @@ impl Offline {
         }
     }
 
-    /// Whether all is well.
+    /// Returns whether no partition is offline.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::These(partitions) if partitions.is_empty())
     }
 
-    /// How many there are; `None` for too many to name.
+    /// Returns the number of partitions, or `None` if there are too many to list.
     #[must_use]
     pub fn count(&self) -> Option<usize> {
         match self {
@@ -98,7 +98,7 @@ impl FromStr for Offline {
         };
         match text {
             "*" => Ok(Self::All),
-            text if text.len() > MAX_TEXT => Err(wrong("a longer list of partitions than is read", "")),
+            text if text.len() > MAX_TEXT => Err(wrong("the list of partitions is too long", "")),
             text => read().ok_or_else(|| wrong("not a list of partitions", text)),
         }
     }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn text_round_trips() {
         let some: BTreeSet<PartitionKey> = [key(1, 0), key(1, 12), key(2, 3)].into();
         let text = "00000000-0000-0000-0000-000000000001/0,12;00000000-0000-0000-0000-000000000002/3";
         assert_eq!(Offline::named(some.clone()).to_string(), text);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_are_all() {
+    fn oversized_list_becomes_all() {
         let many: BTreeSet<PartitionKey> = (0..1000).map(|topic| key(topic, 0)).collect();
         let all = Offline::named(many);
         assert_eq!(all, Offline::All);

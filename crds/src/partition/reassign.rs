@@ -1,58 +1,60 @@
-//! Partitions that move between brokers: replicas are added, follow, join the ISR, and only then do others leave
-//! (KIP-455).
+//! Partition reassignment (KIP-455): new replicas are added and join the ISR before old replicas are removed.
 //!
-//! While it moves, a partition has the replicas of both sides. An operator begins a move and gives it another target;
-//! the leader ends it, because only a leader removes members (rule 7). A broker that is taken out of the replicas sees it in
-//! a leader epoch above all in which it was one, so that nothing that it said before counts if it comes back (rule 14).
+//! During a reassignment, a partition has both sets of replicas. The operator starts or retargets it. The
+//! leader completes it, because only a leader removes members (rule 7). Removing a replica raises the leader
+//! epoch, so nothing that the broker reported earlier counts if it becomes a replica again (rule 14).
 
 use super::{Member, NotPossible, PartitionState};
 
 impl PartitionState {
-    /// Whether the partition moves.
+    /// Returns whether a reassignment is in progress.
     #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// The replicas that it has once it has moved.
+    /// Returns the replicas after the reassignment.
     #[must_use]
     pub fn target(&self) -> Vec<i32> {
         without(&self.replicas, &self.removing)
     }
 
-    /// The replicas that it had before it began to move.
+    /// Returns the replicas before the reassignment.
     #[must_use]
     pub fn original(&self) -> Vec<i32> {
         without(&self.replicas, &self.adding)
     }
 
-    /// How many in-sync replicas a topic asks for with that `min.insync.replicas`: at most as many as there are, and
-    /// those that are on their way do not count, so that a move never stops writes.
+    /// Returns the effective `min.insync.replicas`, capped at the replica count. Replicas that are being
+    /// added do not count, so a reassignment never blocks writes.
     #[must_use]
     pub fn needed_in_sync(&self, min_insync_replicas: usize) -> usize {
         min_insync_replicas.min(self.replicas.len().saturating_sub(self.adding.len()))
     }
 
-    /// `min.insync.replicas` where it is not set and `usual` is the cluster's default: one replica can always be spared,
-    /// so that no topic stops taking writes for a default.
+    /// Returns `min.insync.replicas` for a topic that does not set it, given the cluster default `usual`. The
+    /// result tolerates the loss of one replica, so a default never blocks writes.
     #[must_use]
     pub fn usual_min_in_sync(&self, usual: usize) -> usize {
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
         usual.min(replicas.saturating_sub(1)).max(1)
     }
 
-    /// Whether every replica that stays is in the ISR: the others may leave.
+    /// Returns whether a reassignment is in progress and all target replicas are in the ISR.
     #[must_use]
     pub fn has_arrived(&self) -> bool {
         self.is_reassigning() && self.target().iter().all(|id| self.in_isr(*id).is_some())
     }
 
-    /// Begins to move to the replicas of `target`, in order of preference as leader, or changes where it moves. A replica
-    /// that was to be added before, is not any more and has nothing that counts leaves at once, which raises the leader
-    /// epoch; one that joined the ISR meanwhile leaves at the end. The same replicas in another order are there at once.
+    /// Starts or retargets a reassignment to `target`, in order of preference as leader.
+    ///
+    /// A replica that an earlier target added and `target` omits is removed immediately if it is in neither
+    /// ISR nor ELR, which raises the leader epoch. Otherwise it is removed on completion. Reordering the same
+    /// replicas takes effect immediately.
     ///
     /// # Errors
-    /// [`NotPossible::Invalid`] if `target` is no list of replicas, [`NotPossible::Nothing`] if it moves there already.
+    /// [`NotPossible::Invalid`] if `target` is not a valid replica list, [`NotPossible::Nothing`] if it is
+    /// already the target.
     pub fn reassign(&self, target: &[i32]) -> Result<Self, NotPossible> {
         if target.is_empty() {
             return Err(NotPossible::Invalid("a partition needs a replica"));
@@ -75,12 +77,13 @@ impl PartitionState {
         next.checked()
     }
 
-    /// Ends the move: every replica that stays is in sync, and the others leave replicas and ISR. The leader's change,
-    /// in its own epoch; it goes on in the next one if a replica leaves.
+    /// Completes the reassignment by removing the old replicas from the replicas and the ISR. The leader
+    /// makes this change in its own epoch, and continues in the next epoch if a replica is removed.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] if it does not move or has not arrived, [`NotPossible::Invalid`] if the leader is among
-    /// those that leave, [`NotPossible::LeaderEpoch`] if the leader has changed.
+    /// [`NotPossible::Nothing`] if there is no reassignment or a target replica is out of sync,
+    /// [`NotPossible::Invalid`] if the leader is being removed, [`NotPossible::LeaderEpoch`] if the leader
+    /// has changed.
     pub fn complete(&self, leader_epoch: i32) -> Result<Self, NotPossible> {
         let leader = self.leader.ok_or(NotPossible::Offline)?;
         if leader_epoch != self.leader_epoch {
@@ -109,7 +112,7 @@ impl PartitionState {
         Ok(())
     }
 
-    /// ISR and ELR in replica order.
+    /// Sorts ISR and ELR in replica order.
     pub(super) fn sort_members(&mut self) {
         let replicas = &self.replicas;
         let place = |member: &Member| replicas.iter().position(|id| *id == member.broker);
@@ -118,14 +121,14 @@ impl PartitionState {
     }
 }
 
-/// Whether `new` is a step of a move that `old` may take: begun, changed or ended.
+/// Checks that `new` follows from `old` by starting, retargeting or completing a reassignment.
 pub(super) fn judge(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
     let begun = old.reassign(&new.target());
     let ended = old.complete(old.leader_epoch);
     if begun.as_ref() == Ok(new) || ended.as_ref() == Ok(new) {
         return Ok(());
     }
-    Err("replicas change by a move alone: added first, removed by the leader once all that stay are in sync")
+    Err("replicas change only by reassignment: the leader removes old replicas once all target replicas are in sync")
 }
 
 fn without(all: &[i32], some: &[i32]) -> Vec<i32> {

@@ -1,14 +1,14 @@
-//! Members that an operator takes out of the ISR because it believes them dead: with the election that follows their end,
-//! or while the leader stays. acks=all goes on without one more write by each leader (rule 7).
+//! The operator's removal of dead brokers from the ISR, either as part of an election or under the current
+//! leader. It lets `acks=all` writes continue without an additional ISR update from each leader (rule 7).
 //!
-//! It is the leader's removal, made for it: only right where the leader has just said that it runs and has the log that
-//! its entry names. The caller sees to that.
+//! The operator acts on the leader's behalf. The caller must ensure that the leader has just confirmed that
+//! it is running with the log generation in its ISR entry.
 
 use super::{Member, NotPossible, PartitionState};
 
 impl PartitionState {
-    /// Whether there is a leader that can do without the members of which `dead` is true: `min_insync_replicas` stay, and
-    /// the ELR is empty. Where they would not, only the leader itself takes them out, and they join the ELR.
+    /// Returns whether the `dead` members can be removed: the leader is alive, `min_insync_replicas` members
+    /// remain, and the ELR is empty. Otherwise only the leader removes them, and they join the ELR.
     #[must_use]
     pub fn can_do_without(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();
@@ -16,8 +16,8 @@ impl PartitionState {
         leader_stays && self.elr.is_empty() && stay < self.isr.len() && stay >= min_insync_replicas
     }
 
-    /// This state without the members of which `dead` is true, where it [can do without
-    /// them](PartitionState::can_do_without): as part of the change that has led to it.
+    /// Removes the `dead` members if [`PartitionState::can_do_without`] allows it. No epoch changes, because
+    /// this is part of the transition that produced `self`.
     #[must_use]
     pub fn doing_without(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
         if self.can_do_without(&dead, min_insync_replicas) {
@@ -26,10 +26,10 @@ impl PartitionState {
         self
     }
 
-    /// Takes members out while the leader stays.
+    /// Removes the `dead` members without changing the leader.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] where [`PartitionState::can_do_without`] says no.
+    /// [`NotPossible::Nothing`] if [`PartitionState::can_do_without`] is false.
     pub fn remove_dead(
         &self,
         dead: impl Fn(i32) -> bool,
@@ -41,7 +41,8 @@ impl PartitionState {
         self.bump()?.doing_without(dead, min_insync_replicas).checked()
     }
 
-    /// `self`, which follows `old` by an election, as it was before members were taken out with it; none where no member was.
+    /// For an election from `old` to `self` that also removed members, returns `self` with those members
+    /// restored.
     pub(super) fn before_removal(&self, old: &Self) -> Option<Self> {
         let by_election = self.leader_epoch > old.leader_epoch && old.in_isr(self.leader?).is_some();
         let gone = |member: &&Member| self.in_isr(member.broker).or(self.in_elr(member.broker)).is_none();
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_leave_with_the_election() {
+    fn election_removes_dead_members() {
         let new = three().elect(1).unwrap().doing_without(|id| id == 0, 2);
         let text =
             "replicas=0,1,2 leader=1 leaderEpoch=4 partitionEpoch=6 isr=1.0000000b-0,2.0000000c-0 elr=";
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leaves_where_too_few_would_stay_or_the_leader_would_go() {
+    fn removal_keeps_the_leader_and_min_isr() {
         let old = three();
         assert_eq!(old.remove_dead(|id| id > 0, 2), Err(NotPossible::Nothing));
         assert_eq!(old.remove_dead(|id| id == 0, 1), Err(NotPossible::Nothing));

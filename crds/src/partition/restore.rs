@@ -1,33 +1,33 @@
-//! Which of two states is the newer one, and the putting back of the newest after etcd was restored (rule 13).
+//! Ordering of partition states, and recovery of the newest state after an etcd restore (rule 13).
 
 use super::{NotPossible, PartitionState};
 
-/// What a broker remembers of a partition.
+/// The state of a partition that a broker has persisted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// The newest state that it has acted on or been about to; none where it knows of none.
+    /// The newest state that the broker has acted on or was about to act on, if any.
     pub state: Option<PartitionState>,
-    /// It refuses every leader epoch up to this one from now on.
+    /// The highest leader epoch that the broker rejects from now on.
     pub refuses: i32,
 }
 
 impl PartitionState {
-    /// Leader epoch and partition epoch.
+    /// Returns the leader epoch and the partition epoch.
     #[must_use]
     pub fn epochs(&self) -> (i32, i32) {
         (self.leader_epoch, self.partition_epoch)
     }
 
-    /// Whether this may be the state that a partition in the state of `known` is in later, or still: every change raises
-    /// the partition epoch, and none lowers the leader epoch. If not, an older state was put in its place.
+    /// Returns whether this state equals `known` or can follow it. Every change raises the partition epoch,
+    /// and none lowers the leader epoch, so `false` means that the state was rolled back.
     #[must_use]
     pub fn is_successor_of(&self, known: &Self) -> bool {
         self == known
             || (self.leader_epoch >= known.leader_epoch && self.partition_epoch > known.partition_epoch)
     }
 
-    /// This state without a leader, in epochs above its own and all of `seen`, (leader epoch, partition epoch): a broker that
-    /// remembers any of those takes it for newer.
+    /// Returns this state without a leader and with epochs above its own and all (leader epoch, partition
+    /// epoch) pairs in `seen`. A broker that remembers any of those states accepts the result as newer.
     ///
     /// # Errors
     /// [`NotPossible::EpochsUsedUp`].
@@ -66,12 +66,12 @@ mod tests {
         {
             assert_eq!(state(leader, partition, "0.0000000a-0").is_successor_of(&known), newer);
         }
-        // The same epochs after another change: it went on from an older state.
+        // Same epochs but different content: the state diverged from an older one.
         assert!(!state(3, 5, "0.0000000a-0,1.0000000b-0").is_successor_of(&known));
     }
 
     #[test]
-    fn what_is_put_back_is_newer_than_all_that_was_seen() {
+    fn restored_state_is_newer_than_all_seen_states() {
         let newest = state(7, 12, "0.0000000a-0");
         let back = newest.put_back([(3, 20), (9, 1)]).unwrap();
         assert_eq!(

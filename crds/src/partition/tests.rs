@@ -19,13 +19,13 @@ fn members(brokers: &[i32]) -> Vec<Member> {
     brokers.iter().copied().map(member).collect()
 }
 
-/// Three replicas, all in sync, led by the first.
+/// Returns a state with 3 in-sync replicas, led by the first.
 fn three() -> PartitionState {
     PartitionState::create(vec![0, 1, 2], members(&[0, 1, 2])).unwrap()
 }
 
 #[test]
-fn the_text_is_the_one_of_the_design() {
+fn text_has_the_documented_format() {
     let text = "replicas=0,1,2 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.9f2c41d7-1,2.9f2c41d7-1 elr=1.9f2c41d7-1";
     let state: PartitionState = text.parse().unwrap();
     assert_eq!((state.leader, state.leader_epoch, state.partition_epoch), (Some(0), 3, 5));
@@ -36,7 +36,7 @@ fn the_text_is_the_one_of_the_design() {
 }
 
 #[test]
-fn one_state_has_one_text() {
+fn invalid_and_non_canonical_text_is_rejected() {
     let wrong = [
         "",
         "replicas= leader=none leaderEpoch=0 partitionEpoch=0 isr= elr=",
@@ -94,7 +94,7 @@ fn keys_are_topic_id_and_partition() {
 }
 
 #[test]
-fn an_election_out_of_the_isr_leaves_it_as_it_is() {
+fn election_from_isr_keeps_the_isr() {
     let next = three().elect(1).unwrap();
     assert_eq!((next.leader, next.leader_epoch, next.partition_epoch), (Some(1), 1, 1));
     assert_eq!(next.isr, three().isr);
@@ -102,7 +102,7 @@ fn an_election_out_of_the_isr_leaves_it_as_it_is() {
 }
 
 #[test]
-fn who_leaves_below_min_insync_replicas_joins_the_elr() {
+fn member_removed_below_min_insync_replicas_joins_the_elr() {
     let two = three().change_isr(0, members(&[0, 1]), 2).unwrap();
     assert_eq!(two.elr, []);
     let one = two.change_isr(0, members(&[0]), 2).unwrap();
@@ -112,7 +112,7 @@ fn who_leaves_below_min_insync_replicas_joins_the_elr() {
 }
 
 #[test]
-fn the_elr_goes_without_a_change_of_the_isr_once_that_is_large_enough() {
+fn lowering_min_isr_lets_the_leader_clear_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     assert_eq!(one.change_isr(0, members(&[0]), 2), Err(NotPossible::Nothing));
     let next = one.change_isr(0, members(&[0]), 1).unwrap();
@@ -124,16 +124,17 @@ fn the_elr_goes_without_a_change_of_the_isr_once_that_is_large_enough() {
 }
 
 #[test]
-fn who_is_elected_from_the_elr_is_alone_and_the_former_isr_joins_the_elr() {
+fn election_from_elr_moves_the_old_isr_to_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
     let next = one.offline().unwrap().elect(1).unwrap();
     assert_eq!((next.leader, next.isr, next.elr), (Some(1), members(&[1]), members(&[0])));
-    // Even where min.insync.replicas has come down: only a leader takes out a replica that may have the records.
+    // This holds even if min.insync.replicas was lowered: only a leader removes a replica that may have the
+    // records.
     check_transition(&one.offline().unwrap(), &one.offline().unwrap().elect(1).unwrap(), 1).unwrap();
 }
 
 #[test]
-fn a_leader_changes_the_isr_only_in_its_own_epoch_and_never_itself() {
+fn a_leader_changes_the_isr_only_in_its_own_epoch_and_never_removes_itself() {
     let state = three().elect(1).unwrap();
     let old = state.change_isr(0, members(&[1]), 2);
     assert_eq!(old, Err(NotPossible::LeaderEpoch { current: 1, claimed: 0 }));
@@ -174,12 +175,12 @@ fn illegal_steps_are_found() {
         check_transition(&state, &next, 2).unwrap_err().to_string()
     };
     assert!(bad(|next| next.partition_epoch += 1).contains("partition epoch"));
-    assert!(bad(|next| next.replicas.push(3)).contains("by a move alone"));
-    assert!(bad(|next| next.leader_epoch = 0).contains("never falls"));
+    assert!(bad(|next| next.replicas.push(3)).contains("only by reassignment"));
+    assert!(bad(|next| next.leader_epoch = 0).contains("must not decrease"));
     assert!(bad(|next| next.leader_epoch = 1).contains("raises the leader epoch"));
     assert!(bad(|next| next.isr.truncate(1)).contains("joins the ELR"));
     assert!(bad(|next| next.isr.truncate(2)).contains("joins the ELR"));
-    assert!(bad(|next| next.elr = next.isr.split_off(2)).contains("leader alone"));
+    assert!(bad(|next| next.elr = next.isr.split_off(2)).contains("must only remove the leader"));
     let removes = |next: &mut PartitionState| {
         (next.isr, next.elr, next.leader) = (members(&[0, 2]), members(&[1]), Some(2));
     };
@@ -197,9 +198,9 @@ fn any_generation() -> impl Strategy<Value = Generation> {
     (any::<u32>(), any::<u32>()).prop_map(|(disk, unclean_starts)| Generation { disk, unclean_starts })
 }
 
-/// Valid states: each replica is in the ISR, in the ELR or in neither.
+/// Generates valid states: each replica is in the ISR, in the ELR or in neither.
 fn any_state() -> impl Strategy<Value = PartitionState> {
-    // The last number: a replica that is added, or that is removed, or that stays.
+    // The last number selects whether the replica is being added, being removed, or neither.
     let replica = (any_generation(), 0..3u8, 0..6u8);
     let replicas = prop::collection::btree_map(0..1000i32, replica, 1..6);
     let epochs = (0..i32::MAX, 0..i32::MAX);
@@ -209,7 +210,7 @@ fn any_state() -> impl Strategy<Value = PartitionState> {
                 let all = replicas.iter().filter(move |(_, (_, set, _))| *set == wanted);
                 all.map(|(broker, (generation, ..))| Member { broker: *broker, generation: *generation })
             };
-            // The replica of the least id stays, so that there is one before and after.
+            // The replica with the lowest id stays, so the original and target sets are not empty.
             let moving = |wanted: u8| {
                 let all = replicas.iter().skip(1).filter(move |(_, (.., moves))| *moves == wanted);
                 all.map(|(broker, _)| *broker).collect()
@@ -233,32 +234,33 @@ fn any_state() -> impl Strategy<Value = PartitionState> {
 
 proptest! {
     #[test]
-    fn states_read_back_as_they_were_written(state in any_state()) {
+    fn states_round_trip(state in any_state()) {
         prop_assert_eq!(state.validate(), Ok(()));
         prop_assert_eq!(state.to_string().parse(), Ok(state));
     }
 
     #[test]
-    fn what_is_read_is_written_as_it_was(text in "replicas=[0-2,]{1,5} leader=([0-2]|none) leaderEpoch=[0-9]{1,2} partitionEpoch=[0-9] isr=([0-2][.]0000000[ab]-[01],?){0,3} elr=([0-2][.]0000000[ab]-[01]){0,1}") {
+    fn parsed_text_round_trips(text in "replicas=[0-2,]{1,5} leader=([0-2]|none) leaderEpoch=[0-9]{1,2} partitionEpoch=[0-9] isr=([0-2][.]0000000[ab]-[01],?){0,3} elr=([0-2][.]0000000[ab]-[01]){0,1}") {
         if let Ok(state) = text.parse::<PartitionState>() {
             prop_assert_eq!(state.to_string(), text);
         }
     }
 
     #[test]
-    fn no_text_makes_it_panic(text in any::<String>(), broken in any_state(), cut in any::<prop::sample::Index>()) {
+    fn parsing_never_panics(text in any::<String>(), broken in any_state(), cut in any::<prop::sample::Index>()) {
         let _ = text.parse::<PartitionState>();
         let _ = text.parse::<PartitionKey>();
         let whole = broken.to_string();
         let part: String = whole.chars().take(cut.index(whole.len())).collect();
-        // A text cut within its last number, or without its last ELR entry, is a text of another state.
+        // Text that is truncated within its last number or before its last ELR entry is a different valid
+        // state.
         if let Ok(state) = part.parse::<PartitionState>() {
             prop_assert_eq!(state.to_string(), part);
         }
     }
 
-    /// Whatever the functions return is a legal successor, and the promise of the ELR holds: a replica that was in ISR or ELR and
-    /// leaves both leaves an ISR of at least min.insync.replicas behind.
+    /// Every transition returns a legal successor and keeps the ELR guarantee: a replica leaves both ISR and
+    /// ELR only if the remaining ISR has at least `min.insync.replicas` members.
     #[test]
     fn every_change_is_legal(
         state in any_state(), min in 1..4usize, broker in 0..1000i32, kept in any::<u8>(), generation in any_generation()

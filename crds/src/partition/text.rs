@@ -1,4 +1,5 @@
-//! Text forms. One text for each state: a compare-and-swap of a partition's text compares bytes.
+//! Text forms of partition state. Each state has exactly one form, because compare-and-swap compares the
+//! bytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +8,7 @@ use uuid::{Uuid, fmt::Hyphenated};
 
 use super::{Generation, MAX_REPLICAS, MAX_TEXT, Member, PartitionKey, PartitionState};
 
-/// A text that is no partition state, member, generation or partition key.
+/// The error for an invalid partition state, member, generation or partition key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {text:?}")]
 pub struct ParseError {
@@ -15,14 +16,14 @@ pub struct ParseError {
     text: String,
 }
 
-/// Longest piece of a wrong text that an error repeats, in characters.
+/// Maximum number of input characters that an error quotes.
 const SHOWN: usize = 200;
 
 pub(super) fn wrong(what: &'static str, text: &str) -> ParseError {
     ParseError { what, text: text.chars().take(SHOWN).collect() }
 }
 
-/// Decimal digits without sign or leading zeros, so that every number has one text.
+/// Parses a decimal number, rejecting signs and leading zeros so that each number has one form.
 pub(super) fn number<T: FromStr>(text: &str) -> Option<T> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
     if plain { text.parse().ok() } else { None }
@@ -77,7 +78,7 @@ impl FromStr for PartitionKey {
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let read = || {
             let (id, partition) = text.split_once('/')?;
-            // Of the forms that an id has, the one that is written.
+            // Accept only the lowercase hyphenated form, which is the one that is written.
             let plain = id.len() == Hyphenated::LENGTH && !id.bytes().any(|byte| byte.is_ascii_uppercase());
             let topic_id = if plain { Uuid::try_parse(id).ok()? } else { return None };
             Some(Self { topic_id, partition: number(partition)? })
@@ -86,7 +87,7 @@ impl FromStr for PartitionKey {
     }
 }
 
-/// A text that grows: thousands of states are written at once when a broker dies.
+/// A fast string builder. Thousands of states are serialized at once when a broker dies.
 #[derive(Default)]
 struct Text(String);
 
@@ -100,7 +101,7 @@ impl Text {
         self.add(itoa::Buffer::new().format(number))
     }
 
-    /// Items with commas between them.
+    /// Appends comma-separated items.
     fn list<T>(&mut self, items: &[T], add: impl Fn(&mut Self, &T)) -> &mut Self {
         for (index, item) in items.iter().enumerate() {
             if index > 0 {
@@ -136,7 +137,7 @@ impl Text {
 
 impl fmt::Display for PartitionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Room for three replicas.
+        /// Capacity that fits 3 replicas, in bytes.
         const USUAL: usize = 160;
         let mut text = Text(String::with_capacity(USUAL));
         text.add("replicas=").ids(&self.replicas).add(" leader=");
@@ -157,11 +158,11 @@ impl fmt::Display for PartitionState {
     }
 }
 
-/// The values of the fields, in their order. The last two are there while the partition moves, and only then.
+/// Returns the field values in order. The last two fields are present only during a reassignment.
 fn fields(text: &str) -> Option<[&str; 8]> {
     const NAMES: [&str; 8] =
         ["replicas=", "leader=", "leaderEpoch=", "partitionEpoch=", "isr=", "elr=", "adding=", "removing="];
-    /// So many are always there.
+    /// Number of mandatory fields.
     const ALWAYS: usize = 6;
     let mut values = [""; 8];
     let mut parts = text.split(' ').peekable();
@@ -175,7 +176,7 @@ fn fields(text: &str) -> Option<[&str; 8]> {
     (moves && parts.next().is_none()).then_some(values)
 }
 
-/// At most [`MAX_REPLICAS`] items; no text is no item.
+/// Parses at most [`MAX_REPLICAS`] comma-separated items. Empty text is an empty list.
 fn items<T>(text: &str, read: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
     if text.is_empty() {
         return Some(Vec::new());
@@ -191,7 +192,7 @@ impl FromStr for PartitionState {
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
         if text.len() > MAX_TEXT {
-            return Err(wrong("a partition state that is too long", text));
+            return Err(wrong("the partition state is too long", text));
         }
         let read = || {
             let last =

@@ -1,9 +1,9 @@
-//! The changes of a partition's state that the coordination rules allow. Each returns the next state, with a
-//! partition epoch one above, to be written by compare-and-swap on the text of the state it was made from.
+//! The legal transitions of a partition's state. Each returns the next state with the partition epoch
+//! incremented. The caller writes it by compare-and-swap against the text of the previous state.
 
 use super::{Generation, Member, PartitionState, reassign};
 
-/// A change that the coordination rules do not allow in this state.
+/// The error for a transition that is not allowed in the current state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotPossible {
     /// Replicas or in-sync replicas are missing, repeated or unknown.
@@ -12,29 +12,29 @@ pub enum NotPossible {
     /// Only members of ISR or ELR are elected.
     #[error("broker {0} is in neither ISR nor ELR")]
     NotEligible(i32),
-    /// The partition has no leader already, or has one where it must not.
+    /// The partition has no leader.
     #[error("the partition has no leader")]
     Offline,
-    /// The change is made by a leader of another epoch.
+    /// The change comes from a leader of another epoch.
     #[error("the leader epoch is {current}, not {claimed}")]
     LeaderEpoch {
-        /// What the state says.
+        /// The state's leader epoch.
         current: i32,
-        /// What the change was made in.
+        /// The leader epoch of the change.
         claimed: i32,
     },
-    /// The generation to recover on is that of another disk, or no new one.
-    #[error("broker {0} has not the disk of its entry, or its entry needs no recovery")]
+    /// The generation for a recovery belongs to another disk or is not newer.
+    #[error("broker {0} has a different disk than its ISR or ELR entry, or needs no recovery")]
     OtherDisk(i32),
-    /// An epoch cannot rise any more.
-    #[error("an epoch is at its end")]
+    /// An epoch would overflow.
+    #[error("an epoch has reached its maximum")]
     EpochsUsedUp,
-    /// The change changes nothing.
+    /// The transition would change nothing.
     #[error("nothing changes")]
     Nothing,
 }
 
-/// Two states of which the second is not a legal successor of the first.
+/// The error for a state that is not a legal successor of another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}: {old} -> {new}")]
 pub struct Illegal {
@@ -44,7 +44,8 @@ pub struct Illegal {
 }
 
 impl PartitionState {
-    /// A new partition, led by the first replica of `isr`: the live brokers among `replicas`, in replica order.
+    /// Creates a partition led by the first member of `isr`, which must list the live `replicas` in replica
+    /// order.
     ///
     /// # Errors
     /// [`NotPossible::Invalid`] if no replica is in sync or the lists break the invariants of a state.
@@ -69,12 +70,14 @@ impl PartitionState {
         state.checked()
     }
 
-    /// Elects `broker` (rule 7), a new leader or the restarted old one (rule 2): leader epoch + 1. Out of the ISR it
-    /// leaves the ISR as it is; out of the ELR it makes `broker` the only member. No replica leaves both, but for the dead by
-    /// [`PartitionState::doing_without`].
+    /// Elects `broker` (rule 7), which may be the restarted previous leader (rule 2), and increments the
+    /// leader epoch.
+    ///
+    /// An election from the ISR keeps the ISR. An election from the ELR makes `broker` the only ISR member.
+    /// No replica leaves both sets; only [`PartitionState::doing_without`] removes dead ones.
     ///
     /// # Errors
-    /// [`NotPossible::NotEligible`] if it is in neither.
+    /// [`NotPossible::NotEligible`] if `broker` is in neither ISR nor ELR.
     pub fn elect(&self, broker: i32) -> Result<Self, NotPossible> {
         let mut next = self.bump()?;
         next.leader_epoch = self.leader_epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
@@ -86,8 +89,8 @@ impl PartitionState {
         next.checked()
     }
 
-    /// Takes the leader away: no eligible replica lives. The leader epoch rises, so that a leader that is only slow
-    /// steps down.
+    /// Removes the leader because no eligible replica is alive. The leader epoch rises, so a leader that is
+    /// only slow steps down.
     ///
     /// # Errors
     /// [`NotPossible::Offline`] if there is no leader.
@@ -101,13 +104,15 @@ impl PartitionState {
         next.checked()
     }
 
-    /// The leader's change of the ISR, in either direction (rules 5 and 7): a member that leaves while the ISR is then below
-    /// `min_insync_replicas` joins the ELR with its generation, the change that brings it back there empties the ELR. So
-    /// does the same ISR again, where `min_insync_replicas` has come down to it.
+    /// Applies the leader's ISR expansion or shrink (rules 5 and 7).
+    ///
+    /// If the new ISR is smaller than `min_insync_replicas`, removed members join the ELR with their
+    /// generation. Otherwise the ELR is cleared, even if the ISR is unchanged and only `min_insync_replicas`
+    /// was lowered.
     ///
     /// # Errors
     /// [`NotPossible::LeaderEpoch`] if the leader has changed, [`NotPossible::Invalid`] if `isr` is not a set of
-    /// replicas that keeps the leader, [`NotPossible::Nothing`] if it is the ISR already, and the ELR stays.
+    /// replicas that keeps the leader, [`NotPossible::Nothing`] if neither ISR nor ELR changes.
     pub fn change_isr(
         &self,
         leader_epoch: i32,
@@ -132,10 +137,13 @@ impl PartitionState {
         next.checked()
     }
 
-    /// Recovery election (rule 8): every member of ISR and ELR has changed its generation, all were asked, and
-    /// `broker`, whose log reaches furthest, still has its disk. It leads, its entry takes the new generation, the
-    /// other entries stay. Where it is not known which were in sync, all replicas were asked, and `broker` is the only member.
-    /// `refused` is the highest leader epoch that an answer refuses from then on.
+    /// Applies a recovery election (rule 8), for when every ISR and ELR member has changed its generation and
+    /// reported its log.
+    ///
+    /// `broker` has the longest log and still has its disk. It becomes leader, its entry gets the new
+    /// generation, and the other entries are unchanged. If the ISR is unknown, all replicas have reported,
+    /// and `broker` becomes the only member. `refused` is the highest leader epoch that a reporting replica
+    /// rejects.
     ///
     /// # Errors
     /// [`NotPossible::NotEligible`], or [`NotPossible::OtherDisk`] if `generation` is not a later one of the same disk.
@@ -165,7 +173,7 @@ impl PartitionState {
         Ok(Self { partition_epoch, ..self.clone() })
     }
 
-    /// Puts `isr` in the place of the ISR of `old`; a member that is no longer in it joins the ELR (rule 7).
+    /// Replaces the ISR of `old` with `isr`. Removed members join the ELR (rule 7).
     fn set_isr(&mut self, old: &Self, mut isr: Vec<Member>) {
         isr.sort_by_key(|member| self.replicas.iter().position(|id| *id == member.broker));
         self.isr = isr;
@@ -182,10 +190,11 @@ impl PartitionState {
     }
 }
 
-/// Whether `new` may follow `old` at all, by a leader's change or the operator's. For tests.
+/// Checks that `new` is a legal successor of `old`, whether the leader or the operator made the change. Used
+/// by tests.
 ///
 /// # Errors
-/// Says which rule the step breaks.
+/// Returns the rule that the transition breaks.
 pub fn check_transition(
     old: &PartitionState,
     new: &PartitionState,
@@ -202,11 +211,11 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
     old.validate()?;
     new.validate()?;
     if old.partition_epoch.checked_add(1) != Some(new.partition_epoch) {
-        return Err("a change adds one to the partition epoch");
+        return Err("a change must increment the partition epoch by 1");
     }
     if old.mirror != new.mirror {
         let alone = old.with_mirror(new.mirror.clone()).is_ok_and(|alone| alone == *new);
-        return if alone { Ok(()) } else { Err("nothing else changes where the mirror does") };
+        return if alone { Ok(()) } else { Err("a mirror change must not change anything else") };
     }
     let placed = |state: &PartitionState| [&state.replicas, &state.adding, &state.removing].map(Clone::clone);
     if placed(old) != placed(new) {
@@ -214,7 +223,7 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
     }
     if let Some(before) = new.before_removal(old) {
         if new.isr.len() < min_insync_replicas {
-            return Err("an election takes out no replica that is needed");
+            return Err("an election must not shrink the ISR below the minimum");
         }
         return judge(old, &before, min_insync_replicas);
     }
@@ -230,19 +239,19 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
         return same_leader(old, new);
     }
     if new.leader_epoch < old.leader_epoch {
-        return Err("the leader epoch never falls");
+        return Err("the leader epoch must not decrease");
     }
     let Some(leader) = new.leader else {
         let taken_away = old.leader.is_some() && new.isr == old.isr;
-        return if taken_away { Ok(()) } else { Err("going offline takes the leader alone") };
+        return if taken_away { Ok(()) } else { Err("going offline must only remove the leader") };
     };
     elected(old, new, leader)
 }
 
-/// Within a leader epoch the leader changes the ISR, and nothing else happens.
+/// Checks a transition within one leader epoch, where only the leader's ISR changes are allowed.
 fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
     let Some(leader) = old.leader else {
-        return Err("a partition without a leader changes by election alone");
+        return Err("a partition without a leader changes only by election");
     };
     if new.leader != old.leader {
         return Err("a change of leader raises the leader epoch");
@@ -256,8 +265,8 @@ fn same_leader(old: &PartitionState, new: &PartitionState) -> Result<(), &'stati
     Ok(())
 }
 
-/// An election out of the ISR leaves it as it is, one out of the ELR makes the leader the only member; the leader's
-/// own entry may have been renewed on the same disk (recovery).
+/// Checks an election. One from the ISR keeps the ISR, and one from the ELR makes the leader the only member.
+/// In a recovery, the leader's entry may get a newer generation of the same disk.
 fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<(), &'static str> {
     let Some(now) = new.in_isr(leader) else { return Err("the leader is not in the ISR") };
     let others =
@@ -267,8 +276,8 @@ fn elected(old: &PartitionState, new: &PartitionState, leader: i32) -> Result<()
         (None, Some(before)) if others(new).is_empty() => before,
         (None, None) if old.is_unproven() && others(new).is_empty() => return Ok(()),
         (None, None) => return Err("only members of ISR or ELR are elected"),
-        _ => return Err("an election leaves the ISR as it is"),
+        _ => return Err("an election must not change the ISR"),
     };
     let recovered = now.disk == before.disk && now.unclean_starts > before.unclean_starts;
-    if now == before || recovered { Ok(()) } else { Err("the leader's generation is not that of its entry") }
+    if now == before || recovered { Ok(()) } else { Err("the leader's generation does not match its entry") }
 }

@@ -1,14 +1,14 @@
-//! Elections that may lose acknowledged records: of a replica that is in neither ISR nor ELR with its generation. Only
-//! where a person, or a setting, asks for one.
+//! Unclean elections, which elect a replica whose current generation is in neither ISR nor ELR. They may lose
+//! acknowledged records, so they run only if a user or a config requests them.
 
 use super::{Generation, Member, NotPossible, PartitionState};
 
 impl PartitionState {
-    /// Elects `broker` with whatever its log has: it is the only member, and no other is eligible. The others
-    /// follow it, and cut their logs to fit.
+    /// Elects `broker` regardless of its log. It becomes the only ISR member, and the ELR is cleared. The
+    /// other replicas truncate their logs to match.
     ///
     /// # Errors
-    /// [`NotPossible::NotEligible`] if it is no replica.
+    /// [`NotPossible::NotEligible`] if `broker` is not a replica.
     pub fn elect_unclean(&self, broker: i32, generation: Generation) -> Result<Self, NotPossible> {
         if !self.replicas.contains(&broker) {
             return Err(NotPossible::NotEligible(broker));
@@ -24,7 +24,7 @@ impl PartitionState {
         })
     }
 
-    /// Whether `self` may follow `old` by an unclean election.
+    /// Returns whether `self` can follow `old` by an unclean election.
     #[must_use]
     pub fn is_unclean_successor_of(&self, old: &Self) -> bool {
         let leads = |leader| self.isr.first().filter(|member| member.broker == leader);
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_elected_one_is_the_only_member_and_no_clean_election_would_do_that() {
+    fn unclean_leader_becomes_the_only_member() {
         let text =
             "replicas=0,1,2 leader=none leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-0 elr=1.0000000b-0";
         let old: PartitionState = text.parse().unwrap();

@@ -1,4 +1,4 @@
-//! Settings of brokers that work here, or that users commonly set and that do no harm, sorted by name.
+//! Broker configs that are supported, or that are commonly set and harmless.
 
 use super::row::{
     BETWEEN_BROKERS, NO_KERBEROS, NO_LINGER, NO_POOLS, NO_PURGATORY, OFFLOADED, ONE_EXCHANGE, OWN_CHOICE,
@@ -6,27 +6,28 @@ use super::row::{
 };
 use super::{Setting, SettingType};
 
-/// The default of a topic setting: of its kind, with its default and its effect.
+/// Defines the broker config that supplies a topic config's default. It inherits the type, default and
+/// effect.
 macro_rules! default_of {
     ($name:literal, $topic:literal) => {
         inherited($name, $topic, concat!("The default of ", $topic, " for topics that do not set it."))
     };
 }
 
-/// Settings of brokers, sorted by name.
+/// All broker configs, sorted by name.
 pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "allow.everyone.if.no.acl.found",
         SettingType::Bool,
         "false",
-        "Where spec.authorization is set: let everybody do everything with a resource that no access control list names.",
+        "If spec.authorization is set, allow all operations on resources that have no ACL.",
     )
     .in_object(),
     setting(
         "auto.create.topics.enable",
         SettingType::Bool,
         "true",
-        "Make a topic when a client asks for one that is not there.",
+        "Create a topic automatically when a client requests one that does not exist.",
     )
     .high()
     .restart(),
@@ -34,7 +35,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "auto.leader.rebalance.enable",
         SettingType::Bool,
         "true",
-        "Give leadership back to the first replica of each partition, once it is in sync again.",
+        "Return leadership to each partition's preferred replica once it is in sync again.",
     )
     .in_object()
     .high(),
@@ -49,31 +50,31 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "connection.failed.authentication.delay.ms",
         int(0),
         "100",
-        "A login that has failed is answered after this long.",
+        "Delay before responding to a failed authentication.",
     )
     .low(),
     setting(
         "connections.max.idle.ms",
         long(i64::MIN),
         "600000",
-        "A connection without a request for this long is closed.",
+        "Idle connections are closed after this time.",
     )
     .restart(),
     setting(
         "connections.max.reauth.ms",
         long(0),
         "0",
-        "After this long a client has to log in again, on the same connection; 0: when its token ends. A listener may have a \
-         time of its own.",
+        "Time after which a client must re-authenticate on its connection; 0 means when its token expires. A \
+         listener can override it.",
     ),
     setting("controlled.shutdown.enable", SettingType::Bool, "true", "Move leadership away before a broker stops.")
         .restart()
-        .default_only("brokers always do; leave it out"),
+        .default_only("controlled shutdown is always enabled; remove this config"),
     setting(
         "default.replication.factor",
         int(1),
         "1",
-        "Replicas of topics that are made without a number of replicas. In a KafkaCluster of three brokers and more: 3.",
+        "Default replication factor of new topics. In a KafkaCluster with 3 or more brokers, the default is 3.",
     )
     .in_object(),
     setting("delete.topic.enable", SettingType::Bool, "true", "Let Kafka clients delete topics.").high().restart(),
@@ -81,130 +82,134 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "errors.deadletterqueue.auto.create.topics.enable",
         SettingType::Bool,
         "false",
-        "Make a share group's dead-letter topic where it is not there.",
+        "Create a share group's dead-letter topic if it does not exist.",
     ),
     setting(
         "errors.deadletterqueue.topic.name.prefix",
         SettingType::String,
         "dlq.",
-        "What the names of dead-letter topics have to begin with; empty: anything.",
+        "Required prefix of dead-letter topic names; empty allows any name.",
     ),
-    setting("fetch.max.bytes", int(1024), "57671680", "Most bytes that one fetch request is answered with.")
+    setting("fetch.max.bytes", int(1024), "57671680", "Maximum size of a fetch response.")
         .restart(),
-    setting("fetch.purgatory.purge.interval.requests", any_int(), "1000", "When waiting fetches are purged.")
+    setting(
+        "fetch.purgatory.purge.interval.requests",
+        any_int(),
+        "1000",
+        "Purge interval of the fetch purgatory.",
+    )
         .restart()
         .without_effect(NO_PURGATORY),
     setting(
         "follower.replication.throttled.rate",
         long(0),
         "9223372036854775807",
-        "Most bytes a second that a broker takes as a follower that is not in sync, of replicas which topics name in \
+        "Maximum bytes per second that a broker receives for out-of-sync replicas listed in \
          follower.replication.throttled.replicas.",
     ),
     setting(
         "group.consumer.assignment.interval.ms",
         int(0),
         "1000",
-        "Partitions of a group of the consumer protocol are shared out again only so long after the last time.",
+        "Minimum interval between assignments in a consumer protocol group.",
     ),
     setting(
         "group.consumer.assignor.offload.enable",
         SettingType::Bool,
         "true",
-        "Whether partitions are shared out in a thread of its own.",
+        "Whether the assignor runs in a background thread.",
     )
     .without_effect(OFFLOADED),
     setting(
         "group.consumer.assignors",
         SettingType::List(&["uniform", "range"]),
         "uniform,range",
-        "Assignors that members of the consumer protocol (KIP-848) may ask for; the first is taken where none does.",
+        "Assignors that consumer protocol (KIP-848) members can request. The first is the default.",
     )
     .restart(),
     setting(
         "group.consumer.heartbeat.interval.ms",
         int(1),
         "5000",
-        "How often members of the consumer protocol are heard of.",
+        "Heartbeat interval of consumer protocol members.",
     )
     .restart(),
     setting(
         "group.consumer.max.assignment.interval.ms",
         int(0),
         "15000",
-        "Longest consumer.assignment.interval.ms that a group may have.",
+        "Maximum consumer.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.max.heartbeat.interval.ms",
         int(1),
         "15000",
-        "Longest consumer.heartbeat.interval.ms that a group may have.",
+        "Maximum consumer.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.max.session.timeout.ms",
         int(1),
         "60000",
-        "Longest consumer.session.timeout.ms that a group may have.",
+        "Maximum consumer.session.timeout.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.max.size",
         int(1),
         "2147483647",
-        "Most members of a group of the consumer protocol.",
+        "Maximum number of members in a consumer protocol group.",
     )
     .restart(),
     setting(
         "group.consumer.migration.policy",
         SettingType::Enum(&["bidirectional", "upgrade", "downgrade", "disabled"]),
         "bidirectional",
-        "Whether groups at work go over to the consumer protocol with the first member that speaks it, and back with \
-         the last.",
+        "Whether an active group upgrades to the consumer protocol when its first such member joins, and \
+         downgrades when the last one leaves.",
     )
     .restart(),
     setting(
         "group.consumer.min.assignment.interval.ms",
         int(0),
         "0",
-        "Shortest consumer.assignment.interval.ms that a group may have.",
+        "Minimum consumer.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.min.heartbeat.interval.ms",
         int(1),
         "5000",
-        "Shortest consumer.heartbeat.interval.ms that a group may have.",
+        "Minimum consumer.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.min.session.timeout.ms",
         int(1),
         "45000",
-        "Shortest consumer.session.timeout.ms that a group may have.",
+        "Minimum consumer.session.timeout.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.consumer.regex.refresh.interval.ms",
         int(10_000),
         "600000",
-        "How often topics are looked through for regular expressions that members subscribe to, though there are no new \
-         ones.",
+        "Interval at which regex subscriptions are re-evaluated even if there are no new topics.",
     )
     .restart(),
     setting(
         "group.consumer.session.timeout.ms",
         int(1),
         "45000",
-        "A member of the consumer protocol that is not heard of for this long is given up.",
+        "A consumer protocol member is removed if it sends no heartbeat for this long.",
     )
     .restart(),
     setting(
         "group.coordinator.append.linger.ms",
         int(-1),
         "-1",
-        "How long the coordinator collects records for one write.",
+        "How long the coordinator accumulates records before a write.",
     )
     .in_object()
     .without_effect(NO_LINGER),
@@ -232,15 +237,15 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.max.session.timeout.ms",
         int(0),
         "1800000",
-        "Longest session that a group member may ask for.",
+        "Maximum session timeout that a group member can request.",
     )
     .restart(),
-    setting("group.max.size", int(1), "2147483647", "Most members of a group.").restart(),
+    setting("group.max.size", int(1), "2147483647", "Maximum number of members in a group.").restart(),
     setting(
         "group.min.session.timeout.ms",
         int(0),
         "6000",
-        "Shortest session that a group member may ask for.",
+        "Minimum session timeout that a group member can request.",
     )
     .restart(),
     setting(
@@ -277,7 +282,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.share.initialize.retry.interval.ms",
         int(1),
         "30000",
-        "After this long a share group's coordinator asks again for a partition's state to be made.",
+        "Interval at which the group coordinator retries initializing a share partition's state.",
     )
     .in_object()
     .internal(),
@@ -285,92 +290,92 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.share.max.assignment.interval.ms",
         int(0),
         "15000",
-        "Greatest share.assignment.interval.ms that a group may have.",
+        "Maximum share.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.delivery.count.limit",
         between(5, 25),
         "10",
-        "Greatest share.delivery.count.limit that a group may have.",
+        "Maximum share.delivery.count.limit that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.heartbeat.interval.ms",
         int(1),
         "15000",
-        "Greatest share.heartbeat.interval.ms that a group may have.",
+        "Maximum share.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.partition.max.record.locks",
         between(2_000, 10_000),
         "4000",
-        "Greatest share.partition.max.record.locks that a group may have.",
+        "Maximum share.partition.max.record.locks that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.record.lock.duration.ms",
         between(30_000, 3_600_000),
         "60000",
-        "Greatest share.record.lock.duration.ms that a group may have.",
+        "Maximum share.record.lock.duration.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.session.timeout.ms",
         int(1),
         "60000",
-        "Greatest share.session.timeout.ms that a group may have.",
+        "Maximum share.session.timeout.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.max.share.sessions",
         int(1),
         "2000",
-        "Most share sessions that one broker keeps: one for each share consumer that fetches from it.",
+        "Maximum number of share sessions per broker. Each share consumer that fetches from the broker uses one.",
     )
     .in_object(),
-    setting("group.share.max.size", between(1, 1_000), "200", "Most members of a share group.").in_object(),
+    setting("group.share.max.size", between(1, 1_000), "200", "Maximum number of members in a share group.").in_object(),
     setting(
         "group.share.min.assignment.interval.ms",
         int(0),
         "0",
-        "Least share.assignment.interval.ms that a group may have.",
+        "Minimum share.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.min.delivery.count.limit",
         between(2, 5),
         "2",
-        "Least share.delivery.count.limit that a group may have.",
+        "Minimum share.delivery.count.limit that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.min.heartbeat.interval.ms",
         int(1),
         "5000",
-        "Least share.heartbeat.interval.ms that a group may have.",
+        "Minimum share.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.min.partition.max.record.locks",
         between(100, 2_000),
         "100",
-        "Least share.partition.max.record.locks that a group may have.",
+        "Minimum share.partition.max.record.locks that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.min.record.lock.duration.ms",
         between(1_000, 30_000),
         "15000",
-        "Least share.record.lock.duration.ms that a group may have.",
+        "Minimum share.record.lock.duration.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.share.min.session.timeout.ms",
         int(1),
         "45000",
-        "Least share.session.timeout.ms that a group may have.",
+        "Minimum share.session.timeout.ms that a group can set.",
     )
     .in_object(),
     setting(
@@ -420,7 +425,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.streams.assignors",
         SettingType::List(&["sticky"]),
         "sticky",
-        "Assignors that Streams groups may name; the first is taken where a group names none.",
+        "Assignors that Streams groups can use. The first is the default.",
     )
     .in_object(),
     setting(
@@ -441,36 +446,36 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.streams.max.assignment.interval.ms",
         int(0),
         "15000",
-        "Greatest streams.assignment.interval.ms that a group may have.",
+        "Maximum streams.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.max.heartbeat.interval.ms",
         int(1),
         "15000",
-        "Greatest streams.heartbeat.interval.ms that a group may have.",
+        "Maximum streams.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.max.session.timeout.ms",
         int(1),
         "60000",
-        "Greatest streams.session.timeout.ms that a group may have.",
+        "Maximum streams.session.timeout.ms that a group can set.",
     )
     .in_object(),
-    setting("group.streams.max.size", int(1), "2147483647", "Most members of a Streams group.").in_object(),
+    setting("group.streams.max.size", int(1), "2147483647", "Maximum number of members in a Streams group.").in_object(),
     setting(
         "group.streams.max.standby.replicas",
         int(0),
         "2",
-        "Greatest streams.num.standby.replicas that a group may have.",
+        "Maximum streams.num.standby.replicas that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.max.warmup.replicas",
         int(0),
         "20",
-        "Greatest streams.num.warmup.replicas that a group may have.",
+        "Maximum streams.num.warmup.replicas that a group can set.",
     )
     .in_object()
     .internal(),
@@ -478,28 +483,28 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.streams.min.assignment.interval.ms",
         int(0),
         "0",
-        "Least streams.assignment.interval.ms that a group may have.",
+        "Minimum streams.assignment.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.min.heartbeat.interval.ms",
         int(1),
         "5000",
-        "Least streams.heartbeat.interval.ms that a group may have.",
+        "Minimum streams.heartbeat.interval.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.min.session.timeout.ms",
         int(1),
         "45000",
-        "Least streams.session.timeout.ms that a group may have.",
+        "Minimum streams.session.timeout.ms that a group can set.",
     )
     .in_object(),
     setting(
         "group.streams.min.task.offset.interval.ms",
         int(1),
         "15000",
-        "Least streams.task.offset.interval.ms that a group may have.",
+        "Minimum streams.task.offset.interval.ms that a group can set.",
     )
     .in_object()
     .internal(),
@@ -545,14 +550,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "group.streams.topology.description.plugin.class",
         SettingType::Enum(&["", "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"]),
         "",
-        "With Kafka's plugin named here, coordinators keep the descriptions of Streams topologies in memory.",
+        "If set to Kafka's in-memory plugin, coordinators keep Streams topology descriptions in memory.",
     )
     .in_object(),
     setting(
         "leader.imbalance.check.interval.seconds",
         long(1),
         "300",
-        "How often auto.leader.rebalance.enable looks at leadership.",
+        "Interval between leadership checks for auto.leader.rebalance.enable.",
     )
     .in_object()
     .high(),
@@ -560,55 +565,61 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "leader.replication.throttled.rate",
         long(0),
         "9223372036854775807",
-        "Most bytes a second that a broker sends to followers that are not in sync, of replicas which topics name in \
+        "Maximum bytes per second that a broker sends to out-of-sync replicas listed in \
          leader.replication.throttled.replicas.",
     ),
     setting(
         "log.cleaner.backoff.ms",
         long(0),
         "15000",
-        "Pause of the cleaner when nothing needs compaction; it looks once a second at most.",
+        "How long the cleaner sleeps when nothing needs compaction. It checks at most once per second.",
     ),
     setting(
         "log.cleaner.dedupe.buffer.size",
         long(0),
         "134217728",
-        "Memory of the cleaner's threads for keys, 24 bytes each. A log with more new keys is compacted in several passes.",
+        "Total memory of the cleaner threads for deduplication, at 24 bytes per key. A log with more new keys is \
+         compacted in several passes.",
     ),
     default_of!("log.cleaner.delete.retention.ms", "delete.retention.ms"),
-    setting("log.cleaner.enable", SettingType::Bool, "true", "Compact the topics whose cleanup.policy says so.")
+    setting(
+        "log.cleaner.enable",
+        SettingType::Bool,
+        "true",
+        "Compact topics whose cleanup.policy includes compact.",
+    )
         .restart(),
     setting(
         "log.cleaner.io.buffer.load.factor",
         SettingType::Double(0.0, 1.0),
         "0.9",
-        "How full the memory for keys may get.",
+        "Maximum load factor of the deduplication buffer.",
     ),
     setting(
         "log.cleaner.io.buffer.size",
         int(0),
         "524288",
-        "Memory of the cleaner's threads for reading and writing.",
+        "Total memory of the cleaner threads for I/O buffers.",
     ),
     setting(
         "log.cleaner.io.max.bytes.per.second",
         SettingType::Double(0.0, f64::MAX),
         "1.7976931348623157E308",
-        "Most bytes a second that the cleaner's threads read and write, together and on average.",
+        "Maximum average bytes per second that all cleaner threads read and write.",
     ),
     default_of!("log.cleaner.max.compaction.lag.ms", "max.compaction.lag.ms"),
     default_of!("log.cleaner.min.cleanable.ratio", "min.cleanable.dirty.ratio"),
     default_of!("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms"),
-    setting("log.cleaner.threads", int(0), "1", "How many logs are compacted at a time."),
+    setting("log.cleaner.threads", int(0), "1", "Number of logs that are compacted concurrently."),
     default_of!("log.cleanup.policy", "cleanup.policy"),
     setting(
         "log.dir.reserved.bytes",
         long(-1),
         "-1",
-        "Milena's own: what is kept free in each log directory for committed offsets, checkpoints and compaction. \
-         Records of clients that would need it are refused (KAFKA_STORAGE_ERROR, which clients retry) until there is \
-         more room. -1 stands for 5 % of the file system, at most 1 GiB; on the file system of a Kubernetes node, for that \
-         beyond the 10 % or 15 % at which the kubelet evicts pods.",
+        "Milena-specific: space reserved in each log directory for committed offsets, checkpoints and compaction. \
+         Produce requests that would use it fail with the retriable KAFKA_STORAGE_ERROR until space is freed. -1 \
+         means 5% of the file system, at most 1 GiB. On a Kubernetes node's file system, -1 adds that to the \
+         kubelet's eviction threshold of 10% or 15%.",
     ),
     default_of!("log.flush.interval.messages", "flush.messages").high(),
     default_of!("log.flush.interval.ms", "flush.ms").high().unset(),
@@ -616,7 +627,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.flush.offset.checkpoint.interval.ms",
         int(0),
         "60000",
-        "How often the recovery points are written down.",
+        "Interval between checkpoints of the recovery points.",
     )
     .high()
     .restart(),
@@ -624,7 +635,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.flush.scheduler.interval.ms",
         long(0),
         "9223372036854775807",
-        "How often logs are looked at for flush.ms, which takes its default from here too.",
+        "Interval at which logs are checked against flush.ms. Also the fallback default of flush.ms.",
     )
     .high()
     .restart(),
@@ -632,11 +643,11 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.flush.start.offset.checkpoint.interval.ms",
         int(0),
         "60000",
-        "How often the log start offsets are written down.",
+        "Interval between checkpoints of the log start offsets.",
     )
     .high()
     .restart()
-    .without_effect("log start offsets are written down together with the recovery points"),
+    .without_effect("log start offsets are checkpointed together with the recovery points"),
     default_of!("log.index.interval.bytes", "index.interval.bytes"),
     default_of!("log.index.size.max.bytes", "segment.index.bytes"),
     default_of!("log.local.retention.bytes", "local.retention.bytes"),
@@ -649,13 +660,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     default_of!("log.remote.copy.lag.ms", "remote.copy.lag.ms"),
     default_of!("log.remote.storage.enable", "remote.storage.enable"),
     default_of!("log.retention.bytes", "retention.bytes").high(),
-    setting("log.retention.check.interval.ms", long(1), "300000", "How often old segments are looked for.")
+    setting("log.retention.check.interval.ms", long(1), "300000", "Interval between checks for expired segments.")
         .restart(),
     setting(
         "log.retention.hours",
         any_int(),
         "168",
-        "The default of retention.ms, in hours, where neither minutes nor milliseconds are set.",
+        "The default of retention.ms, in hours, if neither log.retention.minutes nor log.retention.ms is set.",
     )
     .high()
     .restart(),
@@ -663,7 +674,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.retention.minutes",
         any_int(),
         "",
-        "The default of retention.ms, in minutes, where milliseconds are not set.",
+        "The default of retention.ms, in minutes, if log.retention.ms is not set.",
     )
     .high()
     .restart()
@@ -673,7 +684,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.roll.hours",
         int(1),
         "168",
-        "The default of segment.ms, in hours, where milliseconds are not set.",
+        "The default of segment.ms, in hours, if log.roll.ms is not set.",
     )
     .high()
     .restart(),
@@ -681,7 +692,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "log.roll.jitter.hours",
         int(0),
         "0",
-        "The default of segment.jitter.ms, in hours, where milliseconds are not set.",
+        "The default of segment.jitter.ms, in hours, if log.roll.jitter.ms is not set.",
     )
     .high()
     .restart(),
@@ -693,32 +704,32 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "max.connection.creation.rate",
         int(0),
         "2147483647",
-        "Most new connections a second to one broker.",
+        "Maximum new connections per second per broker.",
     )
-    .without_effect("max.connections and max.connections.per.ip alone are looked at"),
-    setting("max.connections", int(0), "2147483647", "Most connections to one broker."),
+    .without_effect("only max.connections and max.connections.per.ip are enforced"),
+    setting("max.connections", int(0), "2147483647", "Maximum number of connections per broker."),
     setting(
         "max.connections.per.ip",
         int(0),
         "2147483647",
-        "Most connections to one broker from one address.",
+        "Maximum number of connections per broker from one IP address.",
     ),
     default_of!("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     setting(
         "max.incremental.fetch.session.cache.slots",
         int(0),
         "1000",
-        "Most fetch sessions that one broker keeps; consumers beyond it send full requests.",
+        "Maximum number of fetch sessions per broker. Further consumers send full fetch requests.",
     )
     .restart(),
     setting(
         "max.request.partition.size.limit",
         int(1),
         "2000",
-        "Most partitions in one answer to DescribeTopicPartitions.",
+        "Maximum number of partitions in a DescribeTopicPartitions response.",
     )
     .restart()
-    .without_effect("an answer has room for every partition of the topics that it is about"),
+    .without_effect("a response always includes all partitions of its topics"),
     default_of!("message.max.bytes", "max.message.bytes").high(),
     setting(
         "milena.backup.interval.ms",
@@ -736,120 +747,128 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.deleted.topics.retention.ms",
         long(0),
         "86400000",
-        "How long a topic that was deleted through Kubernetes or by a mirror can be brought back; 0: it goes at once. \
-         Its logs go earlier where a disk needs the room. What Kafka clients delete goes at once.",
+        "How long a topic that was deleted through Kubernetes or by a mirror can be restored; 0 deletes it \
+         immediately. Its logs are deleted earlier if a disk needs the space. Deletions by Kafka clients are \
+         always immediate.",
     ),
     setting(
         "milena.fetch.session.cache.partitions",
         int(0),
         "1000000",
-        "Most partitions of all fetch sessions that one broker keeps, about 200 bytes each; consumers beyond it send full requests.",
+        "Maximum number of partitions in all fetch sessions of a broker, at about 200 bytes each. Further \
+         consumers send full fetch requests.",
     )
     .restart(),
     setting(
         "milena.fetch.tail.bytes",
         long(0),
         "4194304",
-        "Memory for what was appended last.",
+        "Cache size for recently appended records.",
     )
-    .without_effect("consumers at the ends of logs read the page cache"),
+    .without_effect("consumers at the log end read from the page cache"),
     setting(
         "milena.log.writeback.inflight.bytes",
         long(0),
         "1048576",
-        "Appended records go to the disk early and steadily, so many bytes at a time: the more, the faster, and the \
-         longer others wait for the disk; 0 leaves it to the kernel when they go.",
+        "Bytes in flight for the early, steady writeback of appended records. Higher values increase throughput \
+         but delay other disk I/O; 0 leaves writeback to the kernel.",
     ),
     setting(
         "milena.login.max.connections",
         int(1),
         "1000",
-        "Most connections to one broker whose clients have not logged in yet. One more closes the oldest of them.",
+        "Maximum number of unauthenticated connections per broker. At the limit, a new connection closes the \
+         oldest one.",
     ),
     setting(
         "milena.login.timeout.ms",
         int(1),
         "30000",
-        "A connection is closed whose client has not logged in within this time.",
+        "A connection is closed if its client does not authenticate within this time.",
     ),
     setting(
         "milena.max.share.version",
         between(0, 2),
         "2",
-        "The highest level of share.version that is used: 0 switches share groups off, 1 their dead-letter topics. \
+        "Maximum level of share.version: 0 disables share groups, and 1 disables their dead-letter topics. \
          kafka-features.sh sets it.",
     ),
     setting(
         "milena.max.streams.version",
         between(0, 1),
         "1",
-        "The highest level of streams.version that is used: 0 switches Streams groups off. kafka-features.sh sets it.",
+        "Maximum level of streams.version: 0 disables Streams groups. kafka-features.sh sets it.",
     ),
     setting(
         "milena.page.changes",
         SettingType::Bool,
         "false",
-        "Let people change something on the page, with the rights that they have: produce records, make and alter topics, reset \
-         groups. Without Kubernetes it is `true` while the page listens on loopback.",
+        "Allow changes in the web console, subject to the user's ACLs: producing records, creating and altering \
+         topics, and resetting group offsets. In standalone mode it is `true` if the console listens on loopback.",
     ),
     setting(
         "milena.page.hosts",
         SettingType::String,
         "",
-        "Names by which browsers reach the page, with commas between them; addresses, localhost and the names of Services need \
-         not be among them.",
+        "Comma-separated host names under which browsers reach the web console. IP addresses, localhost and \
+         Service names are always allowed.",
     ),
     setting(
         "milena.queued.max.response.bytes",
         long(1),
         "67108864",
-        "Most bytes of answers that wait in one broker's memory for their clients; beyond it no answer is begun, and clients that read nothing are disconnected. Records of fetches wait on disk.",
+        "Maximum bytes of unsent responses in a broker's memory. At the limit, no new response is started, and \
+         clients that read nothing are disconnected. Fetched records stay on disk and do not count.",
     )
     .restart(),
     setting(
         "milena.queued.max.unsent.bytes",
         long(1),
         "67108864",
-        "What the system takes of the answers of all connections before it can send them: a new connection gets no more of it than an equal part, and no less than 16 KiB (see milena.socket.unsent.bytes).",
+        "Total unsent response bytes that the kernel buffers for all connections. A new connection gets at most \
+         an equal share, and at least 16 KiB (see milena.socket.unsent.bytes).",
     ),
     setting(
         "milena.reassignment.max.bytes.per.second",
         long(1),
         "52428800",
-        "What one broker sends at most to replicas that copy a whole log, because partitions move or a broker began on \
-         an empty disk. What producers write meanwhile is sent on top, so that each catches up. \
-         Moves by hand may have a limit of their own (kafka-reassign-partitions.sh --throttle).",
+        "Maximum rate at which a broker sends to replicas that copy a whole log, for a reassignment or after a \
+         start on an empty disk. New writes are sent in addition, so every replica catches up. Manual \
+         reassignments can set their own limit (kafka-reassign-partitions.sh --throttle).",
     ),
     setting(
         "milena.remote.delete.delay.ms",
         long(0),
         "3600000",
-        "How long an object stays in the bucket after its manifest has ceased to name it.",
+        "How long an object stays in the bucket after it is removed from its manifest.",
     ),
     setting(
         "milena.remote.segment.ms",
         long(1),
         "600000",
-        "A segment of a tiered topic is closed so long after its first record, so that the bucket is never far behind.",
+        "A tiered topic's segment is rolled this long after its first record, which bounds how far the bucket \
+         lags.",
     ),
     setting(
         "milena.replica.silence.max.ms",
         long(500),
         "4000",
-        "A follower of which its leader has heard nothing for this long, and that is behind for as long, leaves the ISR \
-         where min.insync.replicas others are left; otherwise replica.lag.time.max.ms counts.",
+        "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
+         min.insync.replicas others remain. Otherwise replica.lag.time.max.ms applies.",
     ),
     setting(
         "milena.request.progress.ms",
         long(1),
         "30000",
-        "A request that has begun to arrive is given up, and its connection closed, where less than 64 KiB of it (or its rest) come in so long: it holds memory that others wait for.",
+        "A connection is closed if less than 64 KiB (or the remainder) of a partly received request arrives \
+         within this time, because the request holds memory that others need.",
     ),
     setting(
         "milena.socket.unsent.bytes",
         int(0),
         "262144",
-        "Most bytes that the system takes of a connection's answers before it can send them; 0: as many as it likes, which is some megabytes for each client that reads slowly. All connections together: milena.queued.max.unsent.bytes.",
+        "Maximum unsent response bytes that the kernel buffers per connection. 0 uses the kernel's default, which \
+         is several megabytes per slow client. milena.queued.max.unsent.bytes limits the total.",
     ),
     default_of!("min.insync.replicas", "min.insync.replicas").high(),
     setting("num.io.threads", int(1), "8", "Threads for requests.").high().without_effect(NO_POOLS),
@@ -858,20 +877,20 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "num.partitions",
         int(1),
         "1",
-        "Partitions of topics that are made without a number of partitions.",
+        "Default partition count of new topics.",
     )
     .restart(),
-    setting("num.recovery.threads.per.data.dir", int(1), "2", "Threads that open logs at the start.")
+    setting("num.recovery.threads.per.data.dir", int(1), "2", "Threads that open logs at startup.")
         .high()
         .without_effect(NO_POOLS),
-    setting("num.replica.fetchers", int(1), "1", "Fetchers of a follower for each leader.")
+    setting("num.replica.fetchers", int(1), "1", "Number of replica fetchers per leader.")
         .high()
         .without_effect(ONE_EXCHANGE),
     setting(
         "offset.metadata.max.bytes",
         int(0),
         "4096",
-        "Longest text that a consumer may store with an offset.",
+        "Maximum size of the metadata of a committed offset.",
     )
     .high()
     .restart(),
@@ -879,7 +898,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.commit.timeout.ms",
         int(1),
         "5000",
-        "How long a commit of offsets waits to be replicated.",
+        "How long an offset commit waits for replication.",
     )
     .high()
     .restart(),
@@ -887,7 +906,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.load.buffer.size",
         int(1),
         "5242880",
-        "Bytes that are read at once when the offsets of groups are loaded.",
+        "Read buffer size for loading group offsets.",
     )
     .high()
     .restart()
@@ -896,7 +915,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.retention.check.interval.ms",
         long(1),
         "600000",
-        "How often forgotten offsets are looked for.",
+        "Interval between checks for expired offsets.",
     )
     .high()
     .restart(),
@@ -912,7 +931,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.topic.num.partitions",
         int(1),
         "50",
-        "Partitions of __consumer_offsets when it is made; not to be changed later.",
+        "Partition count of __consumer_offsets at creation. Do not change it afterward.",
     )
     .high()
     .restart(),
@@ -920,7 +939,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.topic.replication.factor",
         short(1),
         "3",
-        "Replicas of __consumer_offsets when it is made.",
+        "Replication factor of __consumer_offsets at creation.",
     )
     .high()
     .restart(),
@@ -928,7 +947,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "offsets.topic.segment.bytes",
         int(1),
         "104857600",
-        "segment.bytes of __consumer_offsets when it is made.",
+        "segment.bytes of __consumer_offsets at creation.",
     )
     .high()
     .restart(),
@@ -936,7 +955,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "producer.id.expiration.check.interval.ms",
         int(1),
         "600000",
-        "How often idempotent producers to forget are looked for.",
+        "Interval between checks for expired producer ids.",
     )
     .low()
     .restart(),
@@ -944,14 +963,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "producer.id.expiration.ms",
         int(1),
         "86400000",
-        "An idempotent producer that sent nothing for this long is forgotten.",
+        "A producer id expires after this long without a write.",
     )
     .low(),
     setting(
         "producer.purgatory.purge.interval.requests",
         any_int(),
         "1000",
-        "When waiting writes are purged.",
+        "Purge interval of the produce purgatory.",
     )
     .restart()
     .without_effect(NO_PURGATORY),
@@ -959,54 +978,69 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "queued.max.request.bytes",
         long(-1),
         "-1",
-        "Most bytes of requests in hand in one broker; -1 is a quarter of the memory that it may use.",
+        "Maximum bytes of in-flight requests per broker; -1 means a quarter of the broker's memory limit.",
     )
     .restart(),
-    setting("queued.max.requests", int(1), "500", "Most requests that wait for a thread.")
+    setting("queued.max.requests", int(1), "500", "Maximum number of requests that wait for a thread.")
         .high()
         .restart()
         .without_effect(NO_POOLS),
     setting("remote.fetch.max.wait.ms", int(1), "500", "How long a fetch waits for records from the bucket."),
-    setting("remote.list.offsets.request.timeout.ms", long(1), "30000", "How long a search by time waits for the bucket."),
+    setting(
+        "remote.list.offsets.request.timeout.ms",
+        long(1),
+        "30000",
+        "How long an offset lookup by timestamp waits for the bucket.",
+    ),
     setting(
         "remote.log.index.file.cache.total.size.bytes",
         long(1),
         "1073741824",
-        "Most bytes of indexes and records from the bucket that a broker keeps on its disk.",
+        "Maximum size of a broker's disk cache for indexes and records from the bucket.",
     ),
-    setting("remote.log.manager.copier.thread.pool.size", int(1), "10", "Most segments that a broker copies at a time."),
+    setting(
+        "remote.log.manager.copier.thread.pool.size",
+        int(1),
+        "10",
+        "Maximum number of concurrent segment uploads per broker.",
+    ),
     setting(
         "remote.log.manager.copy.max.bytes.per.second",
         long(1),
         "9223372036854775807",
-        "Most bytes a second that a broker copies to the bucket.",
+        "Maximum bytes per second that a broker copies to the bucket.",
     ),
     setting(
         "remote.log.manager.fetch.max.bytes.per.second",
         long(1),
         "9223372036854775807",
-        "Most bytes a second that a broker reads from the bucket for consumers.",
+        "Maximum bytes per second that a broker reads from the bucket for consumers.",
     ),
-    setting("remote.log.manager.task.interval.ms", long(1), "30000", "How often segments to copy or delete are looked for.")
+    setting(
+        "remote.log.manager.task.interval.ms",
+        long(1),
+        "30000",
+        "Interval between checks for segments to upload or delete.",
+    )
         .restart(),
-    setting("remote.log.reader.threads", int(1), "10", "Most reads from the bucket that a broker has under way.").restart(),
-    setting("remote.log.storage.system.enable", SettingType::Bool, "false", "Whether there is tiered storage.")
+    setting("remote.log.reader.threads", int(1), "10", "Maximum number of concurrent bucket reads per broker.").restart(),
+    setting("remote.log.storage.system.enable", SettingType::Bool, "false", "Whether tiered storage is enabled.")
         .restart()
-        .without_effect("spec.objectStorage, or --object-storage, switches it on"),
+        .without_effect("tiered storage is enabled by spec.objectStorage or --object-storage"),
     setting(
         "replica.alter.log.dirs.io.max.bytes.per.second",
         long(0),
         "9223372036854775807",
-        "Most bytes a second that a broker copies from one of its log directories to another.",
+        "Maximum bytes per second that a broker copies from one of its log directories to another.",
     ),
     setting(
         "replica.fetch.max.bytes",
         int(0),
         "1048576",
-        "Most bytes of one partition that a follower fetches at once.",
+        "Maximum bytes per partition in a follower fetch.",
     )
     .restart(),
-    setting("replica.fetch.min.bytes", any_int(), "1", "Least bytes that a follower's fetch waits for.")
+    setting("replica.fetch.min.bytes", any_int(), "1", "Minimum bytes that a follower's fetch waits for.")
         .high()
         .restart()
         .without_effect(ONE_EXCHANGE),
@@ -1014,7 +1048,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "replica.fetch.response.max.bytes",
         int(0),
         "10485760",
-        "Most bytes that a follower fetches at once.",
+        "Maximum total bytes in a follower fetch.",
     )
     .restart(),
     setting("replica.fetch.wait.max.ms", any_int(), "500", "How long a follower's fetch waits.")
@@ -1036,47 +1070,47 @@ pub const BROKER_SETTINGS: &[Setting] = &[
             "org.apache.kafka.common.replica.RackAwareReplicaSelector",
         ]),
         "org.apache.kafka.common.replica.LeaderSelector",
-        "Which replica consumers read from: the leader, or one in their own rack that is in sync. Where it is not set and \
-         the zones of clients are known, spec.zones.readNearby decides.",
+        "Which replica consumers fetch from: the leader, or an in-sync replica in their own rack. If it is not \
+         set and client zones are known, spec.zones.readNearby decides.",
     )
     .in_object(),
-    setting("request.timeout.ms", any_int(), "30000", "How long a broker waits for another.")
+    setting("request.timeout.ms", any_int(), "30000", "Timeout of inter-broker requests.")
         .high()
         .restart()
-        .without_effect("each exchange between brokers has a time limit of its own"),
+        .without_effect("each inter-broker request has its own timeout"),
     setting(
         "sasl.kerberos.min.time.before.relogin",
         long(i64::MIN),
         "60000",
-        "Pause between two logins by Kerberos.",
+        "Minimum interval between Kerberos ticket refresh attempts.",
     )
     .without_effect(NO_KERBEROS),
     setting(
         "sasl.kerberos.ticket.renew.jitter",
         SettingType::Double(f64::MIN, f64::MAX),
         "0.05",
-        "Random part of the time at which Kerberos tickets are renewed.",
+        "Random jitter added to the renewal time of Kerberos tickets.",
     )
     .without_effect(NO_KERBEROS),
     setting(
         "sasl.kerberos.ticket.renew.window.factor",
         SettingType::Double(f64::MIN, f64::MAX),
         "0.8",
-        "After which part of its life a Kerberos ticket is renewed.",
+        "Fraction of its lifetime after which a Kerberos ticket is renewed.",
     )
     .without_effect(NO_KERBEROS),
     setting(
         "sasl.server.max.receive.size",
         int(0),
         "524288",
-        "Longest message of a login in bytes: a token may be long.",
+        "Maximum size of a SASL message, in bytes. Tokens can be large.",
     ),
     setting(
         "security.inter.broker.protocol",
         SettingType::Enum(BETWEEN_BROKERS),
         "",
-        "How records go from broker to broker: in plain text, or encrypted. Left out: encrypted where a listener for clients \
-         is. Brokers prove their identity to each other with either.",
+        "Whether replication traffic is plaintext or encrypted. By default it is encrypted if any client listener \
+         is. Brokers authenticate each other in both cases.",
     )
     .unset()
     .restart(),
@@ -1084,7 +1118,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.append.linger.ms",
         int(-1),
         "-1",
-        "How long the coordinator collects records for one write.",
+        "How long the coordinator accumulates records before a write.",
     )
     .in_object()
     .without_effect(NO_LINGER),
@@ -1099,7 +1133,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.cold.partition.snapshot.interval.ms",
         int(1),
         "300000",
-        "How often the state of idle share partitions is written again, so that old records can go.",
+        "Interval between snapshots of idle share partitions, which allow old records to be deleted.",
     )
     .restart()
     .internal(),
@@ -1107,7 +1141,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.load.buffer.size",
         int(1),
         "5242880",
-        "Bytes that are read at once when share state is loaded.",
+        "Read buffer size for loading share state.",
     )
     .in_object()
     .without_effect(OWN_SIZE),
@@ -1115,17 +1149,17 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.snapshot.update.records.per.snapshot",
         between(0, 500),
         "500",
-        "After so many changes a share partition's whole state is written.",
+        "Number of updates between snapshots of a share partition's state.",
     )
     .restart(),
     setting("share.coordinator.state.topic.compression.codec", any_int(), "0", "Codec of __share_group_state.")
         .in_object()
-        .without_effect("the records of coordinators are not compressed"),
+        .without_effect("coordinator records are not compressed"),
     setting(
         "share.coordinator.state.topic.min.isr",
         short(1),
         "2",
-        "min.insync.replicas of __share_group_state when it is made.",
+        "min.insync.replicas of __share_group_state at creation.",
     )
     .high()
     .restart(),
@@ -1133,7 +1167,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.state.topic.num.partitions",
         int(1),
         "50",
-        "Partitions of __share_group_state when it is made; not to be changed later.",
+        "Partition count of __share_group_state at creation. Do not change it afterward.",
     )
     .high()
     .restart(),
@@ -1141,7 +1175,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.state.topic.prune.interval.ms",
         int(1),
         "300000",
-        "How often records of __share_group_state that nothing needs are deleted.",
+        "Interval at which obsolete records of __share_group_state are deleted.",
     )
     .restart()
     .internal(),
@@ -1149,7 +1183,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.state.topic.replication.factor",
         short(1),
         "3",
-        "Replicas of __share_group_state when it is made.",
+        "Replication factor of __share_group_state at creation.",
     )
     .high()
     .restart(),
@@ -1157,7 +1191,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.coordinator.state.topic.segment.bytes",
         int(1),
         "104857600",
-        "segment.bytes of __share_group_state when it is made.",
+        "segment.bytes of __share_group_state at creation.",
     )
     .high()
     .restart(),
@@ -1176,7 +1210,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "share.fetch.purgatory.purge.interval.requests",
         any_int(),
         "1000",
-        "When waiting share fetches are purged.",
+        "Purge interval of the share fetch purgatory.",
     )
     .in_object()
     .without_effect(NO_PURGATORY),
@@ -1184,44 +1218,49 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "socket.listen.backlog.size",
         int(1),
         "50",
-        "Connections that the system holds before they are accepted.",
+        "Maximum number of pending connections on a listening socket.",
     )
     .restart()
-    .without_effect("the size that the operating system chooses is used"),
+    .without_effect("the operating system's default is used"),
     setting(
         "socket.receive.buffer.bytes",
         int(-1),
         "-1",
-        "The system's receive buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it.",
+        "Socket receive buffer (SO_RCVBUF) of new connections; -1 lets the kernel tune it.",
     )
     .in_object()
     .high(),
-    setting("socket.request.max.bytes", int(1), "104857600", "Largest request that is read.")
+    setting("socket.request.max.bytes", int(1), "104857600", "Maximum size of a request.")
         .high()
         .restart(),
     setting(
         "socket.send.buffer.bytes",
         int(-1),
         "-1",
-        "The system's send buffer of a connection; -1 is what the system chooses, which grows with the connection. Connections to come have it.",
+        "Socket send buffer (SO_SNDBUF) of new connections; -1 lets the kernel tune it.",
     )
     .in_object()
     .high(),
-    setting("transaction.max.timeout.ms", int(1), "900000", "Longest time that a transaction may ask for.")
+    setting(
+        "transaction.max.timeout.ms",
+        int(1),
+        "900000",
+        "Maximum transaction timeout that a producer can request.",
+    )
         .high()
         .restart(),
     setting(
         "transaction.partition.verification.enable",
         SettingType::Bool,
         "true",
-        "Check that a partition belongs to the transaction in which it is written to.",
+        "Verify that a partition was added to a transaction before accepting its records.",
     )
     .low(),
     setting(
         "transaction.state.log.min.isr",
         int(1),
         "2",
-        "min.insync.replicas of __transaction_state when it is made.",
+        "min.insync.replicas of __transaction_state at creation.",
     )
     .high()
     .restart(),
@@ -1229,7 +1268,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transaction.state.log.num.partitions",
         int(1),
         "50",
-        "Partitions of __transaction_state when it is made.",
+        "Partition count of __transaction_state at creation.",
     )
     .high()
     .restart(),
@@ -1237,7 +1276,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transaction.state.log.replication.factor",
         short(1),
         "3",
-        "Replicas of __transaction_state when it is made.",
+        "Replication factor of __transaction_state at creation.",
     )
     .high()
     .restart(),
@@ -1245,7 +1284,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transaction.state.log.segment.bytes",
         int(1),
         "104857600",
-        "segment.bytes of __transaction_state when it is made.",
+        "segment.bytes of __transaction_state at creation.",
     )
     .high()
     .restart(),
@@ -1253,7 +1292,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transaction.two.phase.commit.enable",
         SettingType::Bool,
         "false",
-        "Let producers leave it to a coordinator of their own when their transactions end: those have no time limit (KIP-939).",
+        "Allow producers to take part in an external two-phase commit. Such transactions have no timeout \
+         (KIP-939).",
     )
     .low()
     .restart(),
@@ -1261,7 +1301,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "transactional.id.expiration.ms",
         int(1),
         "604800000",
-        "A transactional id without a transaction for this long is forgotten.",
+        "A transactional id expires after this long without a transaction.",
     )
     .high()
     .restart(),
@@ -1270,7 +1310,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "unstable.api.versions.enable",
         SettingType::Bool,
         "false",
-        "Offer versions of requests that Apache Kafka may still change: InitProducerId 6, which two-phase commits need.",
+        "Advertise API versions that Apache Kafka may still change: InitProducerId v6, which two-phase commit \
+         needs.",
     )
     .high()
     .restart(),
@@ -1278,9 +1319,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "unstable.feature.versions.enable",
         SettingType::Bool,
         "false",
-        "Offer levels of features that Apache Kafka may still change.",
+        "Advertise feature levels that Apache Kafka may still change.",
     )
     .internal()
     .restart()
-    .without_effect("no feature has such a level here"),
+    .without_effect("Milena has no unstable feature levels"),
 ];

@@ -1,4 +1,4 @@
-//! The page docs/settings.md.
+//! Generates docs/settings.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,87 +13,88 @@ const HEAD: &str = "\
 
 # Settings
 
-Settings have Kafka's own names, types, bounds and defaults (Apache Kafka 4.4). Topic settings stand in `spec.config`
-of a KafkaTopic; broker settings in `spec.config` of a KafkaCluster, or behind `--config` on the command line. `kubectl explain
-kafkatopic.spec.config` and `kubectl explain kafkacluster.spec.config` show them, too.
+Configs have the same names, types, bounds and defaults as in Apache Kafka 4.4. Set topic configs in `spec.config` of a
+KafkaTopic. Set broker configs in `spec.config` of a KafkaCluster, or with `--config` on the command line.
+`kubectl explain kafkatopic.spec.config` and `kubectl explain kafkacluster.spec.config` also describe them.
 
-`kafka-configs.sh` changes topic settings, and those of brokers that take effect at once: for all brokers they are kept in `spec.config`
-(`--entity-default`), for one in `spec.configByBroker` (`--entity-name 1`), which goes first. Without Kubernetes both are kept in the
-data directory and go before `--config`.
+`kafka-configs.sh` changes topic configs and dynamic broker configs. Cluster-wide values (`--entity-default`) are stored in
+`spec.config`. Per-broker values (`--entity-name 1`) are stored in `spec.configByBroker` and take precedence. In standalone
+mode, both are stored in the data directory and override `--config`.
 
 - [Topics](#topics)
 - [Groups](#groups)
 - [Brokers](#brokers)
 - [Limits](#limits)
-- [Taken and without effect](#taken-and-without-effect)
-- [Refused](#refused)
+- [Accepted but ignored](#accepted-but-ignored)
+- [Rejected](#rejected)
 ";
 
 const TOPICS: &str = "
 ## Topics
 
-Where a topic does not set something, the first broker setting in the fourth column that is set counts. These change at once.
+If a topic does not set a config, it inherits the first broker config in the fourth column that is set. Changes apply immediately.
 
-| setting | allowed | default | or from | what it does |
+| config | allowed | default | inherits from | description |
 |---|---|---|---|---|
 ";
 
 const GROUPS: &str = "
 ## Groups
 
-Settings of one consumer group (KIP-848), share group or Streams group stand under its id in `spec.configByGroup` of the KafkaCluster, where
-`kafka-configs.sh --entity-type groups --entity-name ID` keeps them, too. They change at once. Settings of brokers
-with `min` and `max` in their names say how far a group may go.
+Configs of a consumer group (KIP-848), share group or Streams group go under its id in `spec.configByGroup` of the
+KafkaCluster. `kafka-configs.sh --entity-type groups --entity-name ID` also stores them there. Changes apply immediately.
+Broker configs with `min` and `max` in their names limit the values that a group can set.
 
-| setting | allowed | default | or from | what it does |
+| config | allowed | default | inherits from | description |
 |---|---|---|---|---|
 ";
 
 const BROKERS: &str = "
 ## Brokers
 
-*restart*: the operator restarts the brokers, one by one. *object*: at once, and in the KafkaCluster alone. Defaults of topic settings are above.
+The update mode says how a change applies. *dynamic*: immediately. *spec*: immediately, but only through the KafkaCluster.
+*restart*: the operator performs a rolling restart. The defaults for topics are listed [above](#topics).
 
-| setting | allowed | default | changes | what it does |
+| config | allowed | default | update mode | description |
 |---|---|---|---|---|
 ";
 
 const LIMITS: &str = "
 ## Limits
 
-Whatever a client, a disk or an object can make grow has a limit. Most are settings above; these are fixed:
+Everything that a client, a disk or an object can cause to grow has a limit. Most limits are configs above. These are fixed:
 
-| of | at most |
+| limit | maximum |
 |---|---|
 ";
 
 const WITHOUT_EFFECT: &str = "
-## Taken and without effect
+## Accepted but ignored
 
-Kafka's settings that may stay in a configuration, and change nothing here.
+These Kafka configs are accepted and have no effect.
 
-| why | settings |
+| reason | configs |
 |---|---|
 ";
 
 const REFUSED_HEAD: &str = "
-## Refused
+## Rejected
 
-These are refused in a KafkaCluster and from `kafka-configs.sh`, unless a table above has them. A broker without Kubernetes
-does take those for [listeners, PEM files, logins and rights](security.md#on-a-laptop) behind `--config`, and `broker.rack`,
-`node.id` and `cluster.id`, too.
+These configs are rejected in a KafkaCluster and from `kafka-configs.sh`, unless a table above lists them. In standalone mode,
+`--config` does accept those for [listeners, PEM files, authentication and ACLs](security.md#on-a-laptop), as well as
+`broker.rack`, `node.id` and `cluster.id`.
 
-| why, and what to do | settings |
+| reason and remedy | configs |
 |---|---|
 ";
 
-/// The text of docs/settings.md.
+/// Returns the content of docs/settings.md.
 #[must_use]
 pub fn settings_page() -> String {
     let usual: Vec<String> =
         usual(i32::MAX).iter().map(|(name, value)| format!("`{name}={value}`")).collect();
     let mut page = format!(
-        "{HEAD}\nIn a KafkaCluster of three brokers and more, defaults are {}.\n{TOPICS}",
+        "{HEAD}\nIn a KafkaCluster with 3 or more brokers, the defaults are {}.\n{TOPICS}",
         usual.join(" and ")
     );
     let from = |setting: &Setting| {
@@ -106,17 +107,17 @@ pub fn settings_page() -> String {
     page.push_str(BROKERS);
     for setting in BROKER_SETTINGS.iter().filter(|setting| !is_shown_with_topics(setting)) {
         let changes = match setting.update {
-            Update::Dynamic => "at once",
-            Update::InObject => "object",
+            Update::Dynamic => "dynamic",
+            Update::InObject => "spec",
             Update::Restart => "restart",
         };
         row(&mut page, setting, changes);
     }
     page.push_str(LIMITS);
-    line(&mut page, &["partitions of a topic", &MAX_PARTITIONS.to_string()]);
-    line(&mut page, &["replicas of a partition", &MAX_REPLICAS.to_string()]);
-    line(&mut page, &["brokers of a cluster", &MAX_BROKERS.to_string()]);
-    line(&mut page, &["volumes of a broker", &MAX_VOLUMES.to_string()]);
+    line(&mut page, &["partitions per topic", &MAX_PARTITIONS.to_string()]);
+    line(&mut page, &["replicas per partition", &MAX_REPLICAS.to_string()]);
+    line(&mut page, &["brokers per cluster", &MAX_BROKERS.to_string()]);
+    line(&mut page, &["volumes per broker", &MAX_VOLUMES.to_string()]);
     page.push_str(WITHOUT_EFFECT);
     let idle =
         TOPIC_SETTINGS.iter().chain(GROUP_SETTINGS).chain(BROKER_SETTINGS).filter_map(
@@ -131,14 +132,14 @@ pub fn settings_page() -> String {
     page
 }
 
-/// Whether it does no more than give a topic setting its default.
+/// Returns whether the broker config only supplies the default of a topic config.
 fn is_shown_with_topics(setting: &Setting) -> bool {
     let is_default_of =
         |topic: &Setting| setting.doc.starts_with(&format!("The default of {} for", topic.name));
     setting.update == Update::Dynamic && TOPIC_SETTINGS.iter().any(is_default_of)
 }
 
-/// A row for each reason, with the settings that it holds for. A name that ends in a dot stands for all that begin with it.
+/// Writes one row per reason, listing its configs. A name that ends in a dot is a prefix.
 fn by_reason(page: &mut String, settings: impl Iterator<Item = (&'static str, &'static str)>) {
     let mut found = BTreeMap::<_, Vec<String>>::new();
     for (why, name) in settings {
@@ -162,7 +163,7 @@ fn row(page: &mut String, setting: &Setting, column: &str) {
         Some(default) => format!("`{default}`"),
     };
     let allowed = format!("{}: {}", setting.kind.type_name().to_lowercase(), setting.kind.allowed());
-    // Every 32-bit setting ends there.
+    // Every 32-bit config has this maximum.
     let allowed = allowed.replace(", at most 2147483647", "");
     line(
         page,

@@ -1,4 +1,4 @@
-//! The value of a topic's or group's setting: its own, the brokers', or Kafka's default.
+//! Resolution of effective config values: the topic's or group's own value, the broker's, or Kafka's default.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use super::kind::integer;
 use super::{Setting, Synonym, TOPIC_SETTINGS, broker_setting};
 use crate::ConfigValue;
 
-/// Settings by name, as objects and command lines give them.
+/// Config values by key.
 pub type Config = BTreeMap<String, ConfigValue>;
 
 /// Where a value comes from, as DescribeConfigs names it.
@@ -17,9 +17,9 @@ pub enum Source {
     Topic,
     /// The group sets it (DYNAMIC_GROUP_CONFIG).
     Group,
-    /// It is set for one broker while that runs (DYNAMIC_BROKER_CONFIG).
+    /// It is set dynamically for one broker (DYNAMIC_BROKER_CONFIG).
     OneBroker,
-    /// It is set for all brokers while they run (DYNAMIC_DEFAULT_BROKER_CONFIG).
+    /// It is set dynamically for all brokers (DYNAMIC_DEFAULT_BROKER_CONFIG).
     AllBrokers,
     /// Brokers were started with it (STATIC_BROKER_CONFIG).
     Start,
@@ -27,28 +27,28 @@ pub enum Source {
     Default,
 }
 
-/// Settings of a broker that come from one source.
+/// The configs from one source.
 #[derive(Clone, Copy, Debug)]
 pub struct Layer<'a> {
     /// Where they come from.
     pub source: Source,
-    /// Themselves.
+    /// The values.
     pub config: &'a Config,
 }
 
 /// A value, and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective<'a> {
-    /// Name of the setting that gives the value: itself, or a broker setting in its place.
+    /// Key of the config that supplies the value: the requested config or one of its synonyms.
     pub name: &'static str,
-    /// The value, in the unit of the setting that was asked for.
+    /// The value, in the unit of the requested config.
     pub value: Cow<'a, str>,
     /// Where it comes from.
     pub source: Source,
 }
 
-/// The value of a topic's or group's setting that counts: its own, that of the first of its synonyms that brokers set, or
-/// Kafka's default.
+/// Returns the effective value of a topic or group config: its own value, else the first synonym that the
+/// broker sets, else Kafka's default.
 #[must_use]
 pub fn effective<'a>(setting: &Setting, own: &'a Config, broker: &'a Config) -> Cow<'a, str> {
     let own = own.get(setting.name).map(|value| Cow::Borrowed(value.as_str()));
@@ -58,8 +58,8 @@ pub fn effective<'a>(setting: &Setting, own: &'a Config, broker: &'a Config) -> 
     own.or_else(inherited).unwrap_or(Cow::Borrowed(setting.default.unwrap_or_default()))
 }
 
-/// Every value that a topic's or group's setting could have, the one that counts first: what DescribeConfigs shows as
-/// synonyms. `own`: what the topic or group sets; `layers`: a broker's settings, what goes before others first.
+/// Returns the DescribeConfigs synonyms of a topic or group config, in order of precedence. `own` has the
+/// topic's or group's configs, and `layers` has the broker's, in order of precedence.
 #[must_use]
 pub fn synonyms<'a>(setting: &Setting, own: Layer<'a>, layers: &[Layer<'a>]) -> Vec<Effective<'a>> {
     let own = own.config.get(setting.name).map(|value| Effective {
@@ -74,7 +74,7 @@ pub fn synonyms<'a>(setting: &Setting, own: Layer<'a>, layers: &[Layer<'a>]) -> 
             Some(Effective { name: synonym.name, value: convert(synonym, value), source })
         })
     };
-    // As in Kafka, which knows the defaults of those in other units, and does not show them.
+    // Like Kafka, omit the defaults of synonyms in other units.
     let default = setting.synonyms.first().and_then(|synonym| {
         let default = broker_setting(synonym.name)?.default?;
         Some(Effective { name: synonym.name, value: convert(synonym, default), source: Source::Default })
@@ -82,8 +82,8 @@ pub fn synonyms<'a>(setting: &Setting, own: Layer<'a>, layers: &[Layer<'a>]) -> 
     own.into_iter().chain(layers.iter().flat_map(of_layer)).chain(default).collect()
 }
 
-/// Every value that a broker setting could have, the one that counts first. Where one value has several settings, in hours
-/// and in milliseconds for example, those are shown, too, that stand behind this one.
+/// Returns the DescribeConfigs synonyms of a broker config, in order of precedence. They include
+/// lower-precedence configs for the same value in other units, such as hours.
 #[must_use]
 pub fn own_synonyms<'a>(setting: &Setting, layers: &[Layer<'a>]) -> Vec<Effective<'a>> {
     let family = TOPIC_SETTINGS

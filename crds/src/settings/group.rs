@@ -1,4 +1,4 @@
-//! Settings of single groups: they go before those of brokers, which say how far they may go.
+//! Per-group configs. They override the broker's defaults, within bounds that the broker configs set.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,22 +8,22 @@ use super::group_table::{BOUNDS, GROUP_SETTINGS};
 use super::kind::integer;
 use super::{Config, Setting, SettingError, broker_setting, find, unknown};
 
-/// Longest id of a group, in bytes: Kafka's limit, too.
+/// Maximum length of a group id, in bytes. Kafka has the same limit.
 const MAX_GROUP_ID: usize = 32_767;
-/// Most that the settings of all groups may come to, in bytes of JSON: they lie in one object with all else that is said of
-/// the cluster, once as they are and once as its managed fields, and etcd takes 1.5 MiB.
+/// Maximum size of all group configs, in bytes of JSON. The KafkaCluster stores them twice (in the spec and
+/// in the managed fields), and etcd limits an object to 1.5 MiB.
 const MAX_GROUPS_BYTES: usize = 512 * 1024;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const STREAMS_ASSIGNOR: &str = "streams.assignor.name";
 
-/// The group setting of this name.
+/// Looks up a group config.
 #[must_use]
 pub fn group_setting(name: &str) -> Option<&'static Setting> {
     find(GROUP_SETTINGS, name)
 }
 
-/// Whether a group can have this id. Any text is one that is not empty and not too long.
+/// Validates a group id, which can be any non-empty string up to the maximum length.
 ///
 /// # Errors
 /// [`SettingError::Conflict`] with what is wrong.
@@ -31,19 +31,19 @@ pub fn check_group_id(group: &str) -> Result<(), SettingError> {
     let wrong = match group.len() {
         0 => "Default group resources are not allowed.".to_owned(),
         1..=MAX_GROUP_ID => return Ok(()),
-        _ => format!("The group's id is longer than {MAX_GROUP_ID} bytes."),
+        _ => format!("The group id is longer than {MAX_GROUP_ID} bytes."),
     };
     Err(SettingError::Conflict(wrong))
 }
 
-/// Whether a group takes this setting with this value, as far as brokers do not say more.
+/// Validates one group config, ignoring the bounds that broker configs set.
 ///
 /// # Errors
-/// There is no such setting, or it cannot have the value.
+/// Fails if the key is unknown or the value is invalid.
 pub fn check_group(name: &str, value: &str) -> Result<(), SettingError> {
     let checked = group_setting(name).ok_or_else(|| unknown("group", GROUP_SETTINGS, name))?.check(value);
     if name == STREAMS_ASSIGNOR && checked.is_err() {
-        // In Kafka's words.
+        // The message matches Kafka's.
         return Err(SettingError::Conflict(format!(
             "{name} '{value:.100}' is not a registered task assignor. Registered assignors are: [sticky]."
         )));
@@ -51,17 +51,17 @@ pub fn check_group(name: &str, value: &str) -> Result<(), SettingError> {
     checked
 }
 
-/// Whether a group takes these settings, each and together, where brokers have those.
+/// Validates a group's configs, individually, in combination, and against the bounds in `broker`.
 ///
 /// # Errors
-/// The first error, in order of names.
+/// Returns the first error in key order.
 pub fn check_group_config(config: &Config, broker: &Config) -> Result<(), SettingError> {
     config.iter().try_for_each(|(name, value)| check_group(name, value.as_str()))?;
     let conflict = |text: String| Err(SettingError::Conflict(text));
     for (name, least, most) in BOUNDS {
         let Some(value) = config.get(*name).and_then(|value| integer(value.as_str())) else { continue };
         let bound = |name: &Option<&str>| name.map(|name| of_broker(name, broker));
-        // In Kafka's words.
+        // The messages match Kafka's.
         match (bound(least), bound(most)) {
             (Some(min), Some(max)) if value < min || value > max => {
                 return conflict(format!("{name} must be in the range {min} to {max} inclusive."));
@@ -89,35 +89,35 @@ pub fn check_group_config(config: &Config, broker: &Config) -> Result<(), Settin
     Ok(())
 }
 
-/// Whether there is room for the settings of so many groups.
+/// Checks that the configs of all groups fit in the KafkaCluster.
 ///
 /// # Errors
-/// [`SettingError::Conflict`] says how much there is.
+/// [`SettingError::Conflict`] with the size limit.
 pub fn check_groups_fit(groups: &BTreeMap<String, Config>) -> Result<(), SettingError> {
     let bytes = serde_json::to_string(groups).map_or(usize::MAX, |text| text.len());
     if bytes <= MAX_GROUPS_BYTES {
         return Ok(());
     }
     Err(SettingError::Conflict(format!(
-        "The settings of all groups together may have {MAX_GROUPS_BYTES} bytes, and would have {bytes}: take out those of \
+        "The configs of all groups would take {bytes} bytes, but the limit is {MAX_GROUPS_BYTES}: delete the configs of \
          groups that are gone."
     )))
 }
 
-/// Times of one group, in milliseconds.
+/// The timeouts and intervals of one group, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupTimes {
-    /// How long its members may be silent.
+    /// Session timeout.
     pub session_ms: i64,
-    /// How often they are to be heard of.
+    /// Heartbeat interval.
     pub heartbeat_interval_ms: i64,
-    /// How soon its partitions are shared out again.
+    /// Minimum interval between assignments.
     pub assignment_interval_ms: i64,
-    /// How long one that leaves and one that comes wait for each other, in the classic protocol, too.
+    /// How long a leaving and a joining member wait for each other. Also applies to the classic protocol.
     pub restart_grace_ms: i64,
 }
 
-/// The times in force for one group of the consumer protocol.
+/// Returns the effective timeouts and intervals of a consumer protocol group.
 #[must_use]
 pub fn group_times(group: &Config, broker: &Config) -> GroupTimes {
     GroupTimes {
@@ -128,7 +128,8 @@ pub fn group_times(group: &Config, broker: &Config) -> GroupTimes {
     }
 }
 
-/// The value in force for one group. What it sets itself stays within the brokers' bounds, which may have changed since.
+/// Returns the effective value of a group config. The group's own value is clamped to the broker's bounds,
+/// which may have changed since it was set.
 #[must_use]
 pub fn group_value<'a>(name: &str, group: &'a Config, broker: &'a Config) -> Cow<'a, str> {
     let value = group_setting(name).map(|setting| effective(setting, group, broker)).unwrap_or_default();

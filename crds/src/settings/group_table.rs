@@ -1,40 +1,41 @@
-//! Every setting of groups in Kafka 4.4, one of Milena's own, and the settings of brokers that bound them.
+//! All group configs of Kafka 4.4, one Milena-specific config, and the broker configs that bound them.
 
 use super::row::{MINUTE, OFFLOADED, OWN_CHOICE, between, int, long, same, setting};
 use super::{Setting, SettingType};
 
-/// Every setting of groups, sorted by name.
+/// All group configs, sorted by name.
 pub const GROUP_SETTINGS: &[Setting] = &[
     setting(
         "consumer.assignment.interval.ms",
         int(0),
         "1000",
-        "The group's partitions are shared out again only so long after the last time.",
+        "Minimum interval between partition assignments.",
     )
     .from(&[same("group.consumer.assignment.interval.ms")]),
     setting(
         "consumer.assignor.offload.enable",
         SettingType::Bool,
         "true",
-        "Whether partitions are shared out in a thread of its own.",
+        "Whether the assignor runs in a background thread.",
     )
     .from(&[same("group.consumer.assignor.offload.enable")])
     .internal()
     .without_effect(OFFLOADED),
-    setting("consumer.heartbeat.interval.ms", int(1), "5000", "How often the group's members are heard of.")
+    setting("consumer.heartbeat.interval.ms", int(1), "5000", "Heartbeat interval of the group's members.")
         .from(&[same("group.consumer.heartbeat.interval.ms")]),
     setting(
         "consumer.session.timeout.ms",
         int(1),
         "45000",
-        "A member of the group that is not heard of for this long is given up.",
+        "A member is removed if it sends no heartbeat for this long.",
     )
     .from(&[same("group.consumer.session.timeout.ms")]),
     setting(
         "errors.deadletterqueue.copy.record.enable",
         SettingType::Bool,
         "false",
-        "A dead letter has the key and value of its record, beside the headers that say where that is.",
+        "Copy the original key and value into each dead-letter record, in addition to the headers that locate the \
+         original.",
     ),
     setting(
         "errors.deadletterqueue.topic.name",
@@ -46,21 +47,21 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "milena.restart.grace.ms",
         between(0, 30 * MINUTE),
         "0",
-        "A consumer that leaves and one that comes within this time change places, and the others are not disturbed: \
-         for rolling restarts, with either protocol. 0: as in Kafka.",
+        "A consumer that joins within this time of another one leaving takes over its partitions without a \
+         rebalance of the others. Meant for rolling restarts, with either protocol. 0 behaves like Kafka.",
     ),
     setting(
         "share.assignment.interval.ms",
         int(0),
         "1000",
-        "Partitions are assigned again only so long after the last time.",
+        "Minimum interval between partition assignments.",
     )
     .from(&[same("group.share.assignment.interval.ms")]),
     setting(
         "share.assignor.offload.enable",
         SettingType::Bool,
         "true",
-        "Whether the assignor runs in a thread of its own.",
+        "Whether the assignor runs in a background thread.",
     )
     .from(&[same("group.share.assignor.offload.enable")])
     .internal()
@@ -75,10 +76,10 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "share.delivery.count.limit",
         int(2),
         "5",
-        "How often a record is delivered before it is given up.",
+        "Maximum number of delivery attempts per record.",
     )
     .from(&[same("group.share.delivery.count.limit")]),
-    setting("share.heartbeat.interval.ms", int(1), "5000", "How often members are heard of.")
+    setting("share.heartbeat.interval.ms", int(1), "5000", "Heartbeat interval of the group's members.")
         .from(&[same("group.share.heartbeat.interval.ms")]),
     setting(
         "share.isolation.level",
@@ -90,7 +91,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "share.partition.max.record.locks",
         int(100),
         "2000",
-        "Most records of one partition that are in flight.",
+        "Maximum number of in-flight records per partition.",
     )
     .from(&[same("group.share.partition.max.record.locks")]),
     setting(
@@ -110,14 +111,14 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "share.session.timeout.ms",
         int(1),
         "45000",
-        "A member that is not heard of for this long is given up.",
+        "A member is removed if it sends no heartbeat for this long.",
     )
     .from(&[same("group.share.session.timeout.ms")]),
     setting(
         "streams.acceptable.recovery.lag",
         long(0),
         "10000",
-        "How many offsets a task's state may be behind and count as caught up.",
+        "Maximum lag, in offsets, at which a task's state counts as caught up.",
     )
     .from(&[same("group.streams.acceptable.recovery.lag")])
     .internal(),
@@ -125,7 +126,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "streams.assignment.interval.ms",
         int(0),
         "1000",
-        "Tasks are assigned again only so long after the last time.",
+        "Minimum interval between task assignments.",
     )
     .from(&[same("group.streams.assignment.interval.ms")]),
     setting("streams.assignor.name", SettingType::Enum(&["sticky"]), "sticky", "The group's assignor.")
@@ -134,12 +135,12 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "streams.assignor.offload.enable",
         SettingType::Bool,
         "true",
-        "Whether the assignor runs in a thread of its own.",
+        "Whether the assignor runs in a background thread.",
     )
     .from(&[same("group.streams.assignor.offload.enable")])
     .internal()
     .without_effect(OWN_CHOICE),
-    setting("streams.heartbeat.interval.ms", int(1), "5000", "How often members are heard of.")
+    setting("streams.heartbeat.interval.ms", int(1), "5000", "Heartbeat interval of the group's members.")
         .from(&[same("group.streams.heartbeat.interval.ms")]),
     setting(
         "streams.initial.rebalance.delay.ms",
@@ -150,7 +151,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     .from(&[same("group.streams.initial.rebalance.delay.ms")]),
     setting("streams.num.standby.replicas", int(0), "0", "Standby tasks for each task with state.")
         .from(&[same("group.streams.num.standby.replicas")]),
-    setting("streams.num.warmup.replicas", int(0), "2", "Most warm-up tasks at a time.")
+    setting("streams.num.warmup.replicas", int(0), "2", "Maximum number of concurrent warm-up tasks.")
         .from(&[same("group.streams.num.warmup.replicas")])
         .internal(),
     setting(
@@ -165,7 +166,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
         "streams.session.timeout.ms",
         int(1),
         "45000",
-        "A member that is not heard of for this long is given up.",
+        "A member is removed if it sends no heartbeat for this long.",
     )
     .from(&[same("group.streams.session.timeout.ms")]),
     setting(
@@ -178,7 +179,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     .internal(),
 ];
 
-/// Settings of groups with the broker settings that say the least and the most of them.
+/// Group configs with the broker configs that set their minimum and maximum.
 pub(super) const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
     (
         "consumer.assignment.interval.ms",

@@ -1,45 +1,45 @@
-//! What values a setting takes. Texts are read as Kafka's `ConfigDef` reads them.
+//! Config types and their validation. Values are parsed like Kafka's `ConfigDef` parses them.
 
-/// The values of a setting.
+/// The type and allowed values of a config.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SettingType {
     /// `true` or `false`, in any case.
     Bool,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short(Range),
-    /// 32 bits.
+    /// A 32-bit integer.
     Int(Range),
-    /// 64 bits.
+    /// A 64-bit integer.
     Long(Range),
-    /// A number with a fraction, from the first to the second.
+    /// A floating-point number with an inclusive minimum and maximum.
     Double(f64, f64),
-    /// Any text.
+    /// Any string.
     String,
-    /// One of these.
+    /// One of the given values.
     Enum(&'static [&'static str]),
-    /// Texts with commas between them; each one of these, if there are any here, and none twice.
+    /// A comma-separated list without duplicates, restricted to the given values if there are any.
     List(&'static [&'static str]),
-    /// Nothing, `*`, or `partition:broker` with commas between them.
+    /// Empty, `*`, or comma-separated `partition:broker` pairs.
     ThrottledReplicas,
     /// `earliest`, `latest` or `by_duration:` and a duration.
     OffsetReset,
-    /// A Java class; there is no Java here, so only nothing.
+    /// A Java class name. Milena cannot load classes, so the value must be empty.
     Class,
 }
 
-/// Whole numbers that a setting takes.
+/// The allowed values of an integer config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
-    /// The least.
+    /// Inclusive minimum.
     pub min: i64,
-    /// The greatest.
+    /// Inclusive maximum.
     pub max: i64,
-    /// One between them that is not taken.
+    /// A value within the range that is not allowed.
     pub except: Option<i64>,
 }
 
 impl Range {
-    /// All from `min` to `max`.
+    /// Creates the inclusive range from `min` to `max`.
     #[must_use]
     pub const fn new(min: i64, max: i64) -> Self {
         Self { min, max, except: None }
@@ -49,11 +49,11 @@ impl Range {
         number >= self.min && number <= self.max && self.except != Some(number)
     }
 
-    /// In words.
+    /// Describes the range for messages and docs.
     #[must_use]
     pub fn describe(&self) -> String {
         let range = match (self.min, self.max) {
-            (i64::MIN, i64::MAX) => "any whole number".to_owned(),
+            (i64::MIN, i64::MAX) => "any integer".to_owned(),
             (min, i64::MAX) => format!("at least {min}"),
             (min, max) if max == i64::from(i32::MAX) || max == i64::from(i16::MAX) => {
                 format!("at least {min}, at most {max}")
@@ -67,7 +67,7 @@ impl Range {
     }
 }
 
-/// A whole number as Kafka reads it: trimmed, a sign allowed.
+/// Parses an integer like Kafka, allowing surrounding whitespace and a sign.
 pub(super) fn integer(text: &str) -> Option<i64> {
     text.trim().parse().ok()
 }
@@ -84,14 +84,14 @@ fn double(text: &str) -> Option<f64> {
     text.trim().parse::<f64>().ok().filter(|number| number.is_finite())
 }
 
-/// The items of a list; an empty text has none.
+/// Splits a comma-separated list. An empty string has no items.
 pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
     let text = text.trim();
     text.split(',').map(str::trim).filter(move |_| !text.is_empty())
 }
 
 impl SettingType {
-    /// Kafka's name of the type, as its messages and documentation have it.
+    /// Returns Kafka's name for the type.
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self {
@@ -106,7 +106,7 @@ impl SettingType {
         }
     }
 
-    /// The type in a DescribeConfigs response (`configType`, KIP-569).
+    /// Returns the type code for a DescribeConfigs response (`configType`, KIP-569).
     #[must_use]
     pub fn config_type(&self) -> i8 {
         match self {
@@ -121,7 +121,7 @@ impl SettingType {
         }
     }
 
-    /// What is allowed, in words.
+    /// Describes the allowed values.
     #[must_use]
     pub fn allowed(&self) -> String {
         match self {
@@ -130,16 +130,16 @@ impl SettingType {
             Self::Double(f64::MIN, f64::MAX) => "any number".to_owned(),
             Self::Double(min, max) if *max >= f64::MAX => format!("at least {min}"),
             Self::Double(min, max) => format!("{min} to {max}"),
-            Self::String | Self::List([]) => "any text".to_owned(),
+            Self::String | Self::List([]) => "any string".to_owned(),
             Self::Enum(values) => values.join(", "),
-            Self::List(values) => format!("any of {}, with commas between them", values.join(", ")),
-            Self::ThrottledReplicas => "empty, * or partition:broker with commas between them".to_owned(),
+            Self::List(values) => format!("a comma-separated list of {}", values.join(", ")),
+            Self::ThrottledReplicas => "empty, * or a comma-separated list of partition:broker".to_owned(),
             Self::OffsetReset => "earliest, latest or by_duration:PnDTnHnMn.nS".to_owned(),
-            Self::Class => "empty: there are no Java classes here".to_owned(),
+            Self::Class => "empty: Java classes are not supported".to_owned(),
         }
     }
 
-    /// Whether `value` is one of the kind; else what is wrong, and what is allowed.
+    /// Validates `value`. The error says what is wrong and what is allowed.
     pub(super) fn check(&self, value: &str) -> Result<(), String> {
         let allowed = || format!("allowed: {}", self.allowed());
         let no_number = || format!("Not a number of type {}; {}", self.type_name(), allowed());
@@ -171,8 +171,8 @@ impl SettingType {
         }
     }
 
-    /// The text of a value that was checked, as the schema of the custom resources takes it and Kafka shows it: without
-    /// blanks around it, numbers and booleans in their plain form.
+    /// Returns a validated value in the form that the CRD schema accepts and Kafka shows: trimmed, with
+    /// numbers and booleans normalized.
     #[must_use]
     pub fn canonical(&self, value: &str) -> String {
         let plain = match self {
@@ -184,7 +184,7 @@ impl SettingType {
         plain.unwrap_or_else(|| value.trim().to_owned())
     }
 
-    /// Whether two texts are one value: `TRUE` and `true`, `07` and `7`.
+    /// Returns whether two strings denote the same value, such as `TRUE` and `true`, or `07` and `7`.
     #[must_use]
     pub fn same(&self, a: &str, b: &str) -> bool {
         match self {
@@ -204,10 +204,10 @@ fn check_list(values: &[&str], text: &str) -> Result<(), String> {
             return Err("An item is empty".to_owned());
         }
         if !values.is_empty() && !values.contains(&item) {
-            return Err(format!("{item} is not known"));
+            return Err(format!("{item} is unknown"));
         }
         if seen.contains(&item) {
-            return Err(format!("{item} is there twice"));
+            return Err(format!("{item} is listed twice"));
         }
         seen.push(item);
     }

@@ -1,6 +1,6 @@
-//! Where a share group begins in a partition: `share.auto.offset.reset`.
+//! Parsing of `share.auto.offset.reset`.
 
-/// What the schema of the custom resources takes of it. A duration's parts are checked by [`OffsetReset::parse`].
+/// The pattern for the CRD schema. Only [`OffsetReset::parse`] validates the parts of a duration.
 pub(super) const PATTERN: &str = "^(earliest|latest|by_duration:[+]?[Pp][0-9DdTtHhMmSs.,]+)$";
 
 /// Where a share group begins in a partition that it has not read yet.
@@ -10,12 +10,12 @@ pub enum OffsetReset {
     Earliest,
     /// At the log's end.
     Latest,
-    /// At the first record that is no older than so many milliseconds.
+    /// At the first record that is at most this many milliseconds old.
     ByDuration(i64),
 }
 
 impl OffsetReset {
-    /// Reads `earliest`, `latest` or `by_duration:PnDTnHnMn.nS`.
+    /// Parses `earliest`, `latest` or `by_duration:PnDTnHnMn.nS`.
     #[must_use]
     pub fn parse(text: &str) -> Option<OffsetReset> {
         match text.trim() {
@@ -26,7 +26,7 @@ impl OffsetReset {
     }
 }
 
-/// A duration of ISO 8601 in days, hours, minutes and seconds, as Java reads it; none that is negative.
+/// Parses a non-negative ISO 8601 duration of days, hours, minutes and seconds, like Java does.
 fn duration_ms(text: &str) -> Option<i64> {
     let text = text.strip_prefix('+').unwrap_or(text).to_ascii_uppercase();
     let text = text.strip_prefix('P').filter(|parts| !parts.is_empty() && !parts.ends_with('T'))?;

@@ -1,4 +1,4 @@
-//! How rows of the tables are written.
+//! Builders and shared constants for the config tables.
 
 use super::{Effect, Importance, Range, Setting, SettingType, Synonym, Update};
 
@@ -11,40 +11,40 @@ pub(super) const MINUTE: i64 = 60 * 1000;
 /// In milliseconds.
 pub(super) const HOUR: i64 = 60 * MINUTE;
 
-/// What `compression.type` may be.
+/// Allowed values of `compression.type`.
 pub(super) const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
-/// What `cleanup.policy` may have in it.
+/// Allowed items of `cleanup.policy`.
 pub(super) const CLEANUP: &[&str] = &["compact", "delete"];
-/// What `message.timestamp.type` may be.
+/// Allowed values of `message.timestamp.type`.
 pub(super) const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
-/// What `security.inter.broker.protocol` may be: other ways to log in say nothing about brokers.
+/// Allowed values of `security.inter.broker.protocol`. SASL does not apply between brokers.
 pub(super) const BETWEEN_BROKERS: &[&str] = &["PLAINTEXT", "SSL"];
-/// Levels of gzip; 0, no compression at all, is none.
+/// Levels of gzip. Level 0 (no compression) is not allowed.
 pub(super) const GZIP: SettingType = SettingType::Int(Range { min: -1, max: 9, except: Some(0) });
 /// Levels of lz4.
 pub(super) const LZ4: SettingType = SettingType::Int(Range::new(1, 17));
 /// Levels of zstd.
 pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
-/// Why settings of followers' fetches change nothing.
+/// Why follower fetch configs are ignored.
 pub(super) const ONE_EXCHANGE: &str =
-    "each pair of brokers has one connection, on which records are sent as they come";
-/// Why settings of Kerberos change nothing.
-pub(super) const NO_KERBEROS: &str = "there is no Kerberos";
-/// Why sizes of buffers change nothing.
-pub(super) const OWN_SIZE: &str = "buffers size themselves";
-/// Why sizes of thread pools change nothing.
-pub(super) const NO_POOLS: &str = "there are no such thread pools: connections are tasks on all CPUs";
-/// Why it changes nothing whether assignors run beside the coordinator.
-pub(super) const OFFLOADED: &str = "assignors always run in a thread of their own";
-/// The same where the time that an assignor takes decides.
+    "each pair of brokers has one connection, which streams records as they arrive";
+/// Why Kerberos configs are ignored.
+pub(super) const NO_KERBEROS: &str = "Kerberos is not supported";
+/// Why buffer sizes are ignored.
+pub(super) const OWN_SIZE: &str = "buffers are sized automatically";
+/// Why thread pool sizes are ignored.
+pub(super) const NO_POOLS: &str = "Milena has no such thread pool; connections run as async tasks on all CPUs";
+/// Why the offload config of consumer group assignors is ignored.
+pub(super) const OFFLOADED: &str = "assignors always run in a background thread";
+/// Why it is ignored for assignors that are offloaded depending on their run time.
 pub(super) const OWN_CHOICE: &str = "the coordinator chooses where an assignor runs";
-/// Why it changes nothing how long coordinators would wait with a write.
-pub(super) const NO_LINGER: &str = "a coordinator writes what has come together at once";
-/// Why settings of purgatories change nothing.
+/// Why coordinator linger times are ignored.
+pub(super) const NO_LINGER: &str = "coordinators write pending records immediately";
+/// Why purgatory configs are ignored.
 pub(super) const NO_PURGATORY: &str = "waiting requests need no purging";
 
-/// A row whose setting works and can change while brokers run.
+/// Defines a supported, dynamic config.
 pub(super) const fn setting(
     name: &'static str,
     kind: SettingType,
@@ -64,7 +64,7 @@ pub(super) const fn setting(
     }
 }
 
-/// A row of the broker setting that gives the topic setting `topic` its default.
+/// Defines the broker config that supplies the default of the topic config `topic`.
 pub(super) const fn inherited(name: &'static str, topic: &'static str, doc: &'static str) -> Setting {
     let mut rows = super::TOPIC_SETTINGS;
     while let [row, rest @ ..] = rows {
@@ -73,14 +73,14 @@ pub(super) const fn inherited(name: &'static str, topic: &'static str, doc: &'st
         }
         rows = rest;
     }
-    // Where the table is built, which is when the crate is compiled.
+    // The tables are constants, so this panics at compile time.
     #[allow(clippy::panic)]
     {
         panic!("there is no such topic setting")
     }
 }
 
-/// `==` of texts, which constants cannot have yet.
+/// Compares strings. `==` is not available in const functions yet.
 const fn same_text(mut a: &[u8], mut b: &[u8]) -> bool {
     while let ([x, a_rest @ ..], [y, b_rest @ ..]) = (a, b) {
         if *x != *y {
@@ -91,32 +91,32 @@ const fn same_text(mut a: &[u8], mut b: &[u8]) -> bool {
     a.is_empty() && b.is_empty()
 }
 
-/// 16 bits, at least `min`.
+/// Returns the type of 16-bit integers of at least `min`.
 pub(super) const fn short(min: i64) -> SettingType {
     SettingType::Short(Range::new(min, SHORT))
 }
 
-/// 32 bits, at least `min`.
+/// Returns the type of 32-bit integers of at least `min`.
 pub(super) const fn int(min: i64) -> SettingType {
     SettingType::Int(Range::new(min, INT))
 }
 
-/// 32 bits, from `min` to `max`.
+/// Returns the type of 32-bit integers from `min` to `max`.
 pub(super) const fn between(min: i64, max: i64) -> SettingType {
     SettingType::Int(Range::new(min, max))
 }
 
-/// Any 32-bit number.
+/// Returns the type of all 32-bit integers.
 pub(super) const fn any_int() -> SettingType {
     SettingType::Int(Range::new(i32::MIN as i64, INT))
 }
 
-/// 64 bits, at least `min`.
+/// Returns the type of 64-bit integers of at least `min`.
 pub(super) const fn long(min: i64) -> SettingType {
     SettingType::Long(Range::new(min, LONG))
 }
 
-/// A broker setting in the unit of the topic setting.
+/// Returns a synonym that has the same unit as the topic or group config.
 pub(super) const fn same(name: &'static str) -> Synonym {
     Synonym { name, unit: 1 }
 }

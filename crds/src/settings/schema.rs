@@ -1,5 +1,5 @@
-//! The schema of `spec.config`: one property for each setting, so that the API server checks each value, refuses what
-//! is unknown, and `kubectl explain` lists them all.
+//! The CRD schema of `spec.config`. It has one property per config, so the API server validates each value
+//! and rejects unknown keys, and `kubectl explain` lists all configs.
 
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -7,18 +7,18 @@ use serde_json::{Map, Value, json};
 use super::{BROKER_SETTINGS, Effect, GROUP_SETTINGS, Range, Setting, SettingType, TOPIC_SETTINGS};
 use crate::cluster::MAX_BROKERS;
 
-/// Schema of KafkaTopic's `spec.config`.
+/// Returns the schema of KafkaTopic's `spec.config`.
 pub(crate) fn topic_config_schema(_: &mut SchemaGenerator) -> Schema {
     schema(TOPIC_SETTINGS)
 }
 
-/// Schema of KafkaCluster's `spec.config`.
+/// Returns the schema of KafkaCluster's `spec.config`.
 pub(crate) fn broker_config_schema(_: &mut SchemaGenerator) -> Schema {
     schema(BROKER_SETTINGS)
 }
 
-/// Schema of KafkaCluster's `spec.configByBroker`: what can differ between brokers, by their ids. The descriptions are those
-/// of `spec.config`.
+/// Returns the schema of KafkaCluster's `spec.configByBroker`. It omits descriptions, which `spec.config`
+/// already has.
 pub(crate) fn own_config_schema(_: &mut SchemaGenerator) -> Schema {
     let own = BROKER_SETTINGS.iter().filter(|setting| setting.can_be_own());
     let mut schema = schema_by_key(own.map(|setting| (setting.name.to_owned(), own_property(setting))));
@@ -26,7 +26,7 @@ pub(crate) fn own_config_schema(_: &mut SchemaGenerator) -> Schema {
     schema
 }
 
-/// Schema of KafkaCluster's `spec.configByGroup`: the settings of groups, by their ids.
+/// Returns the schema of KafkaCluster's `spec.configByGroup`.
 pub(crate) fn groups_config_schema(_: &mut SchemaGenerator) -> Schema {
     schema_by_key(GROUP_SETTINGS.iter().map(|setting| {
         let mut schema = own_property(setting);
@@ -37,7 +37,7 @@ pub(crate) fn groups_config_schema(_: &mut SchemaGenerator) -> Schema {
     }))
 }
 
-/// An object under any key, each with these properties.
+/// Returns the schema of a map whose values are objects with `properties`.
 fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
     let properties: Map<String, Value> = properties.collect();
     let mut schema = Schema::default();
@@ -46,8 +46,8 @@ fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
     schema
 }
 
-/// A setting of one broker or group. The API server lets no CEL rule look at as many numbers as there may be here; what it cannot
-/// check, a bound of a number that is given as text, the operator does.
+/// Returns the schema of a per-broker or per-group config. CEL rules on that many values would exceed the API
+/// server's cost budget, so the operator checks the bounds of numbers that are written as strings.
 fn own_property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
         SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
@@ -75,7 +75,7 @@ const INTEGER: &str = "^[+-]?[0-9]{1,19}$";
 const NATURAL: &str = "^[+]?[0-9]{1,19}$";
 const DOUBLE: &str = "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$";
 
-/// One setting. A YAML scalar comes as text, number or boolean; each form is checked, as far as a schema can.
+/// Returns the schema of one config. It validates strings, numbers and booleans as far as a schema can.
 fn property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
         SettingType::Bool => scalar(json!({ "enum": booleans(setting) })),
@@ -106,7 +106,7 @@ fn property(setting: &Setting) -> Value {
     schema
 }
 
-/// Without a type the API server takes any value, so that the rest must say which.
+/// Restricts a schema to scalars. Without a `type`, the API server would accept any value.
 fn scalar(mut schema: Value) -> Value {
     if let Some(fields) = schema.as_object_mut() {
         fields.insert("x-kubernetes-preserve-unknown-fields".to_owned(), json!(true));
@@ -125,9 +125,11 @@ fn booleans(setting: &Setting) -> Vec<Value> {
         .collect()
 }
 
-/// A whole number, as a number or as text. CEL reads both alike, and says what is allowed in our words.
+/// Returns the schema of an integer, written as a number or a string. A CEL rule checks both forms and gives
+/// a clear message.
 fn integer(setting: &Setting, range: Range) -> Value {
-    // Not by way of string(): the API server estimates that for 3 MB, and refuses a definition with so many of them.
+    // Avoid `string()`: the API server estimates its cost for 3 MB of input and rejects a CRD with this many
+    // calls.
     let number = "int(self)";
     let (rule, message) = match (setting.effect, setting.default) {
         (Effect::DefaultOnly(why), Some(default)) => (format!("{number} == {default}"), why.to_owned()),
@@ -148,12 +150,12 @@ fn bounds(number: &str, range: Range) -> String {
     [least, most, hole].into_iter().flatten().collect::<Vec<_>>().join(" && ")
 }
 
-/// What `kubectl explain` shows.
+/// Returns the description that `kubectl explain` shows.
 fn description(setting: &Setting) -> String {
     let mut text = setting.doc.to_owned();
     match setting.effect {
         Effect::Works => {}
-        Effect::None(why) => text.push_str(&format!(" Without effect: {why}.")),
+        Effect::None(why) => text.push_str(&format!(" Ignored: {why}.")),
         Effect::DefaultOnly(why) => text.push_str(&format!(" Restricted: {why}.")),
     }
     if let Some(default) = setting.default.filter(|default| !default.is_empty()) {

@@ -5,7 +5,7 @@ fn config(pairs: &[(&str, &str)]) -> BTreeMap<String, ConfigValue> {
 }
 
 #[test]
-fn tables_are_sorted_and_explain_themselves() {
+fn tables_are_sorted_and_documented() {
     for table in [TOPIC_SETTINGS, BROKER_SETTINGS, GROUP_SETTINGS] {
         assert!(table.is_sorted_by(|a, b| a.name < b.name));
         for setting in table {
@@ -13,7 +13,7 @@ fn tables_are_sorted_and_explain_themselves() {
         }
     }
     let of_kafka = TOPIC_SETTINGS.iter().filter(|setting| !setting.name.starts_with("confluent."));
-    assert_eq!(of_kafka.count(), 37, "so many has Kafka 4.4");
+    assert_eq!(of_kafka.count(), 37, "Kafka 4.4 has 37 topic configs");
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn defaults_are_those_of_their_synonyms() {
 }
 
 #[test]
-fn bounds_of_groups_are_settings_of_brokers() {
+fn group_bounds_are_known_broker_configs() {
     for (name, least, most) in group_table::BOUNDS {
         assert!(group_setting(name).is_some(), "{name}");
         assert!(least.iter().chain(most).all(|bound| broker_setting(bound).is_some()), "{name}");
@@ -54,7 +54,7 @@ fn refused_settings_are_not_in_the_table() {
 }
 
 #[test]
-fn some_settings_change_while_brokers_run_and_some_for_one() {
+fn dynamic_updates_respect_scope() {
     let says = |scope, name| check_dynamic(scope, name, "1").map_err(|error| error.to_string());
     for (name, of_all, of_one) in [
         ("log.cleaner.threads", true, true),
@@ -72,7 +72,7 @@ fn some_settings_change_while_brokers_run_and_some_for_one() {
     assert!(says(Scope::OneBroker, "log.cleaner.thread").unwrap_err().contains("did you mean"));
 }
 
-/// Setting, value, message.
+/// Config key, invalid value and expected message.
 const WRONG: &[(&str, &str, &str)] = &[
     (
         "retention.ms",
@@ -107,12 +107,12 @@ const WRONG: &[(&str, &str, &str)] = &[
     (
         "cleanup.policy",
         "delete,drop",
-        "Invalid value delete,drop for configuration cleanup.policy: drop is not known; allowed: any of compact, delete, with commas between them",
+        "Invalid value delete,drop for configuration cleanup.policy: drop is unknown; allowed: a comma-separated list of compact, delete",
     ),
     (
         "cleanup.policy",
         "delete,delete",
-        "Invalid value delete,delete for configuration cleanup.policy: delete is there twice; allowed: any of compact, delete, with commas between them",
+        "Invalid value delete,delete for configuration cleanup.policy: delete is listed twice; allowed: a comma-separated list of compact, delete",
     ),
     (
         "compression.gzip.level",
@@ -133,7 +133,7 @@ const WRONG: &[(&str, &str, &str)] = &[
     (
         "log.retention.ms",
         "1",
-        "Unknown topic config name: log.retention.ms: it is a setting of brokers (KafkaCluster, spec.config)",
+        "Unknown topic config name: log.retention.ms: it is a broker config (KafkaCluster, spec.config)",
     ),
     ("no.such.thing.at.all", "1", "Unknown topic config name: no.such.thing.at.all"),
 ];
@@ -146,12 +146,12 @@ fn wrong_values_are_named_with_what_is_allowed() {
     let message = check_broker("zookeeper.connect", "x").unwrap_err().to_string();
     assert_eq!(
         message,
-        "Unknown broker config name: zookeeper.connect: there is no ZooKeeper here; leave it out"
+        "Unknown broker config name: zookeeper.connect: Milena does not use ZooKeeper; remove this config"
     );
 }
 
 #[test]
-fn right_values_are_taken_as_kafka_reads_them() {
+fn valid_values_are_parsed_like_kafka() {
     let cases = [
         ("retention.ms", " 1000 "),
         ("retention.ms", "+5"),
@@ -171,7 +171,7 @@ fn right_values_are_taken_as_kafka_reads_them() {
 }
 
 #[test]
-fn hostile_text_is_cut_in_messages() {
+fn long_input_is_truncated_in_messages() {
     let long = "é".repeat(MAX_VALUE);
     for message in
         [check_topic("retention.ms", &long), check_topic(&long, "1")].map(|e| e.unwrap_err().to_string())
@@ -207,9 +207,9 @@ fn a_topic_inherits_from_the_first_broker_setting() {
     assert_eq!(effective(retention, &nothing, &forever), "-1");
 }
 
-/// What Apache Kafka shows of a broker whose retention is set for itself, for all, and in server.properties.
+/// Matches Kafka's output for a retention that is set per broker, cluster-wide and in server.properties.
 #[test]
-fn a_broker_setting_shows_all_that_it_could_be() {
+fn broker_config_lists_all_synonyms() {
     let (own, all) = (config(&[("log.retention.ms", "5")]), config(&[("log.retention.ms", "6")]));
     let start = config(&[("log.retention.hours", "7")]);
     let layers = [(Source::OneBroker, &own), (Source::AllBrokers, &all), (Source::Start, &start)]
@@ -232,7 +232,7 @@ fn a_broker_setting_shows_all_that_it_could_be() {
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
-/// Apache Kafka 4.4 says the same.
+/// The messages match Apache Kafka 4.4.
 #[test]
 fn settings_of_groups_stay_within_the_brokers_bounds() {
     let near = [
@@ -299,8 +299,8 @@ fn settings_of_groups_stay_within_the_brokers_bounds() {
 }
 
 #[test]
-fn a_group_goes_by_the_nearest_value_that_brokers_still_allow() {
-    // Brokers' own values are theirs, whatever they allow groups.
+fn group_values_are_clamped_to_broker_bounds() {
+    // The bounds do not apply to the broker's own defaults.
     let quick =
         [("group.consumer.session.timeout.ms", "10000"), ("group.consumer.heartbeat.interval.ms", "500")];
     let tight = [("group.consumer.max.session.timeout.ms", "50000")];

@@ -1,12 +1,11 @@
-//! What brokers in Kubernetes go by where nothing is set: Kafka's own defaults are made for a single broker, and these
-//! are what people run in production.
+//! Production defaults for brokers in Kubernetes. Kafka's own defaults are meant for a single broker.
 
 use super::Config;
 
-/// From so many brokers on.
+/// Minimum number of brokers for these defaults.
 const SEVERAL: i32 = 3;
 
-/// The settings that a KafkaCluster of so many brokers has without its user's doing.
+/// Returns the default configs of a KafkaCluster with `brokers` brokers.
 #[must_use]
 pub fn usual(brokers: i32) -> Config {
     let set = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];

@@ -1,8 +1,8 @@
-//! Partitions that move between brokers.
+//! Tests of partition reassignment.
 
 use super::*;
 
-/// Two replicas that move from 0 and 1 to 1 and 2.
+/// Returns a partition that is being reassigned from brokers 0 and 1 to brokers 1 and 2.
 fn moving() -> PartitionState {
     PartitionState::create(vec![0, 1], members(&[0, 1])).unwrap().reassign(&[1, 2]).unwrap()
 }
@@ -12,7 +12,7 @@ fn joined(state: &PartitionState, brokers: &[i32]) -> PartitionState {
 }
 
 #[test]
-fn a_move_begins_with_the_replicas_of_both_sides() {
+fn reassignment_starts_with_old_and_new_replicas() {
     let state = moving();
     let text = "replicas=1,2,0 leader=0 leaderEpoch=0 partitionEpoch=1 isr=1.9f2c41d7-1,0.9f2c41d7-1 elr= adding=2 removing=0";
     assert_eq!(state.to_string(), text);
@@ -25,7 +25,7 @@ fn a_move_begins_with_the_replicas_of_both_sides() {
 }
 
 #[test]
-fn it_ends_when_all_that_stay_are_in_sync_and_one_of_them_leads() {
+fn completes_when_target_replicas_are_in_sync_and_one_leads() {
     let state = moving();
     assert_eq!(state.complete(0), Err(NotPossible::Nothing));
     let all = joined(&state, &[0, 1, 2]);
@@ -34,7 +34,7 @@ fn it_ends_when_all_that_stay_are_in_sync_and_one_of_them_leads() {
     let led = all.elect(1).unwrap();
     assert_eq!(led.complete(0), Err(NotPossible::LeaderEpoch { current: 1, claimed: 0 }));
     let done = led.complete(1).unwrap();
-    // A replica that has left sees an epoch above all in which it was a replica.
+    // A removed replica sees a leader epoch above any in which it was a replica.
     assert_eq!(
         done.to_string(),
         "replicas=1,2 leader=1 leaderEpoch=2 partitionEpoch=4 isr=1.9f2c41d7-1,2.9f2c41d7-1 elr="
@@ -44,7 +44,7 @@ fn it_ends_when_all_that_stay_are_in_sync_and_one_of_them_leads() {
 }
 
 #[test]
-fn where_nobody_leaves_the_leader_goes_on_in_its_epoch() {
+fn only_adding_replicas_keeps_the_leader_epoch() {
     let state = PartitionState::create(vec![0], members(&[0])).unwrap().reassign(&[0, 1, 2]).unwrap();
     assert_eq!((state.needed_in_sync(2), state.adding.as_slice()), (1, &[1, 2][..]));
     let done = joined(&state, &[0, 1, 2]).complete(0).unwrap();
@@ -52,7 +52,7 @@ fn where_nobody_leaves_the_leader_goes_on_in_its_epoch() {
 }
 
 #[test]
-fn a_cancelled_move_drops_who_has_nothing_at_once_and_others_by_the_leader() {
+fn cancellation_immediately_removes_only_replicas_outside_the_isr() {
     let state = moving();
     let back = state.reassign(&state.original()).unwrap();
     assert_eq!((back.replicas.as_slice(), back.is_reassigning(), back.leader_epoch), (&[1, 0][..], false, 1));
@@ -65,7 +65,7 @@ fn a_cancelled_move_drops_who_has_nothing_at_once_and_others_by_the_leader() {
 }
 
 #[test]
-fn another_order_of_the_same_replicas_is_there_at_once() {
+fn reordering_replicas_takes_effect_immediately() {
     let next = three().reassign(&[2, 0, 1]).unwrap();
     assert_eq!(
         (next.replicas.as_slice(), next.is_reassigning(), next.leader),
@@ -76,7 +76,7 @@ fn another_order_of_the_same_replicas_is_there_at_once() {
 }
 
 #[test]
-fn nobody_but_a_leader_takes_a_member_out() {
+fn only_the_leader_removes_members() {
     let all = joined(&moving(), &[0, 1, 2]);
     let led = all.elect(1).unwrap();
     let same_epoch = PartitionState { leader_epoch: led.leader_epoch, ..led.complete(1).unwrap() };
@@ -89,10 +89,10 @@ fn nobody_but_a_leader_takes_a_member_out() {
 }
 
 proptest! {
-    /// No replica that counts is lost by a move: one that leaves does so in a higher leader epoch, and one that
-    /// leaves the ISR leaves one behind that has every replica.
+    /// Removing a replica raises the leader epoch, and a member leaves ISR and ELR only if all remaining
+    /// replicas are in sync.
     #[test]
-    fn moves_are_legal_and_lose_nobody(
+    fn reassignments_are_legal_and_safe(
         state in any_state(), target in prop::collection::btree_set(0..1000i32, 1..5), known in any::<u8>()
     ) {
         let known = state.replicas.iter().enumerate().filter(|(at, _)| known >> (at % 8) & 1 == 1).map(|(_, id)| *id);
@@ -110,7 +110,7 @@ proptest! {
 }
 
 #[test]
-fn replicas_that_are_being_added_are_not_missed() {
+fn adding_replicas_do_not_count_as_under_replicated() {
     for (text, missed) in [
         ("replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-0 elr=", true),
         (

@@ -64,7 +64,7 @@ pub struct Pinned {
 /// The error for an invalid list of pinned partitions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected \"all\" or partitions such as 0-2,7, got {0:?}")]
-pub struct NotPinned(String);
+pub struct ParsePinnedError(String);
 
 /// The range that covers all current and future partitions.
 const ALL: (i32, i32) = (0, i32::MAX);
@@ -112,9 +112,9 @@ impl fmt::Display for Pinned {
 }
 
 impl FromStr for Pinned {
-    type Err = NotPinned;
+    type Err = ParsePinnedError;
 
-    fn from_str(text: &str) -> Result<Self, NotPinned> {
+    fn from_str(text: &str) -> Result<Self, ParsePinnedError> {
         let run = |text: &str| {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
             let (first, last): (i32, i32) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
@@ -125,9 +125,13 @@ impl FromStr for Pinned {
             "" | "none" | "false" => Some(BTreeSet::new()),
             runs => runs.split(',').map(run).collect(),
         };
-        Ok(Self { runs: runs.ok_or_else(|| NotPinned(text.chars().take(100).collect()))? })
+        Ok(Self { runs: runs.ok_or_else(|| ParsePinnedError(text.chars().take(100).collect()))? })
     }
 }
+
+/// The former name of [`ParsePinnedError`].
+#[deprecated(note = "renamed to `ParsePinnedError`")]
+pub type NotPinned = ParsePinnedError;
 
 #[cfg(test)]
 mod tests {

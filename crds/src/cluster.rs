@@ -23,7 +23,7 @@ use crate::{
     listeners::Listener,
     names,
     namespaces::Namespaces,
-    topic::requests::CarriedOut,
+    topic::requests::CompletedRequests,
     user::{Authorization, SharedQuotas},
     zones::Zones,
 };
@@ -116,7 +116,7 @@ pub struct KafkaClusterSpec {
     /// Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
     /// kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::settings::own_config_schema")]
+    #[schemars(schema_with = "crate::settings::per_broker_config_schema")]
     pub config_by_broker: BTreeMap<String, BTreeMap<String, ConfigValue>>,
     /// Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -358,7 +358,7 @@ pub struct KafkaClusterStatus {
     /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub carried_out: CarriedOut,
+    pub carried_out: CompletedRequests,
 }
 
 /// A broker that restarts on empty disks, because of the annotation `milena.dev/replace-brokers` or because

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::PodPart;
 use crate::connect::Setting;
-use crate::topic::requests::{CarriedOut, Remembers};
+use crate::topic::requests::{CompletedRequests, HasCompletedRequests};
 
 /// KafkaConnector annotation, with any value: restarts the connector and its tasks.
 pub const RESTART: &str = "milena.dev/restart";
@@ -180,7 +180,7 @@ pub struct KafkaConnectorStatus {
     /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub carried_out: CarriedOut,
+    pub carried_out: CompletedRequests,
 }
 
 /// The status of one task.
@@ -198,8 +198,8 @@ pub struct TaskStatus {
     pub error: Option<String>,
 }
 
-impl Remembers for KafkaConnector {
-    fn carried_out(&self) -> Option<&CarriedOut> {
+impl HasCompletedRequests for KafkaConnector {
+    fn carried_out(&self) -> Option<&CompletedRequests> {
         self.status.as_ref().map(|status| &status.carried_out)
     }
 }

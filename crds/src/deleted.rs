@@ -89,9 +89,9 @@ impl DeletedTopic {
 ///
 /// Text form: comma-separated `<topic id>=<uid>`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ForGood(pub BTreeMap<Uuid, Uuid>);
+pub struct PermanentDeletions(pub BTreeMap<Uuid, Uuid>);
 
-impl ForGood {
+impl PermanentDeletions {
     /// Maximum number of listed deletions. It is limited because every renewal rewrites the Lease.
     pub const MOST: usize = 300;
 
@@ -102,7 +102,7 @@ impl ForGood {
     }
 }
 
-impl std::fmt::Display for ForGood {
+impl std::fmt::Display for PermanentDeletions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (at, (topic, uid)) in self.0.iter().take(Self::MOST).enumerate() {
             let between = if at == 0 { "" } else { "," };
@@ -112,7 +112,7 @@ impl std::fmt::Display for ForGood {
     }
 }
 
-impl std::str::FromStr for ForGood {
+impl std::str::FromStr for PermanentDeletions {
     type Err = std::convert::Infallible;
 
     /// Skips invalid entries, so their topics stay soft-deleted.
@@ -124,6 +124,9 @@ impl std::str::FromStr for ForGood {
         Ok(Self(text.split(',').take(Self::MOST).filter_map(read).collect()))
     }
 }
+
+#[doc(hidden)]
+pub use PermanentDeletions as ForGood;
 
 #[cfg(test)]
 mod tests {
@@ -156,12 +159,13 @@ mod tests {
 
     #[test]
     fn permanent_deletions_round_trip() {
-        let all = ForGood((0..1000).map(|id| (Uuid::from_u128(id), Uuid::from_u128(id + 1))).collect());
-        let read: ForGood = all.to_string().parse().unwrap();
-        assert_eq!(read.0.len(), ForGood::MOST);
+        let all =
+            PermanentDeletions((0..1000).map(|id| (Uuid::from_u128(id), Uuid::from_u128(id + 1))).collect());
+        let read: PermanentDeletions = all.to_string().parse().unwrap();
+        assert_eq!(read.0.len(), PermanentDeletions::MOST);
         assert!(read.contains(Uuid::from_u128(3), Uuid::from_u128(4)));
         assert!(!read.contains(Uuid::from_u128(3), Uuid::from_u128(3)), "another deletion of that topic");
-        let none: ForGood = "x,=,1=2".parse().unwrap();
-        assert_eq!(none, ForGood::default());
+        let none: PermanentDeletions = "x,=,1=2".parse().unwrap();
+        assert_eq!(none, PermanentDeletions::default());
     }
 }

@@ -11,7 +11,7 @@ use crate::topic::MAX_PARTITIONS;
 use crate::topic::requests::plain;
 
 /// Maximum number of elections in one annotation.
-pub const MAX_WISHES: usize = 10_000;
+pub const MAX_ELECTIONS: usize = 10_000;
 
 /// Kafka's election types (KIP-460).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,7 +24,7 @@ pub enum ElectionType {
 
 /// A request for one leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Wish {
+pub struct ElectionRequest {
     /// Election type.
     pub kind: ElectionType,
     /// Partition number.
@@ -37,11 +37,11 @@ pub struct Wish {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid election '{0}': expected comma-separated preferred:PARTITION or unclean:PARTITION entries, at most \
-     {MAX_WISHES}"
+     {MAX_ELECTIONS}"
 )]
-pub struct InvalidWish(String);
+pub struct InvalidElectionRequest(String);
 
-impl fmt::Display for Wish {
+impl fmt::Display for ElectionRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
             ElectionType::Preferred => "preferred",
@@ -52,10 +52,10 @@ impl fmt::Display for Wish {
     }
 }
 
-impl FromStr for Wish {
-    type Err = InvalidWish;
+impl FromStr for ElectionRequest {
+    type Err = InvalidElectionRequest;
 
-    fn from_str(text: &str) -> Result<Self, InvalidWish> {
+    fn from_str(text: &str) -> Result<Self, InvalidElectionRequest> {
         let read = || {
             let (kind, rest) = plain(text).split_once(':')?;
             let kind = match kind {
@@ -70,7 +70,7 @@ impl FromStr for Wish {
             let partition = partition.parse().ok().filter(|number| (0..MAX_PARTITIONS).contains(number))?;
             Some(Self { kind, partition, leader_epoch })
         };
-        read().ok_or_else(|| InvalidWish(text.chars().take(64).collect()))
+        read().ok_or_else(|| InvalidElectionRequest(text.chars().take(64).collect()))
     }
 }
 
@@ -78,16 +78,33 @@ impl FromStr for Wish {
 ///
 /// # Errors
 /// Returns the first invalid entry.
-pub fn parse(text: &str) -> Result<Vec<Wish>, InvalidWish> {
-    let wishes: Result<Vec<Wish>, _> = text.split(',').take(MAX_WISHES + 1).map(str::parse).collect();
-    let wishes = wishes?;
-    if wishes.len() > MAX_WISHES { Err(InvalidWish(format!("more than {MAX_WISHES}"))) } else { Ok(wishes) }
+pub fn parse(text: &str) -> Result<Vec<ElectionRequest>, InvalidElectionRequest> {
+    let requests: Result<Vec<ElectionRequest>, _> =
+        text.split(',').take(MAX_ELECTIONS + 1).map(str::parse).collect();
+    let requests = requests?;
+    if requests.len() > MAX_ELECTIONS {
+        Err(InvalidElectionRequest(format!("more than {MAX_ELECTIONS}")))
+    } else {
+        Ok(requests)
+    }
 }
 
 /// Formats the requests as an annotation value.
-pub fn text<'a>(wishes: impl IntoIterator<Item = &'a Wish>) -> String {
-    wishes.into_iter().map(Wish::to_string).collect::<Vec<_>>().join(",")
+pub fn text<'a>(requests: impl IntoIterator<Item = &'a ElectionRequest>) -> String {
+    requests.into_iter().map(ElectionRequest::to_string).collect::<Vec<_>>().join(",")
 }
+
+/// The former name of [`ElectionRequest`].
+#[deprecated(note = "renamed to `ElectionRequest`")]
+pub type Wish = ElectionRequest;
+
+/// The former name of [`InvalidElectionRequest`].
+#[deprecated(note = "renamed to `InvalidElectionRequest`")]
+pub type InvalidWish = InvalidElectionRequest;
+
+/// The former name of [`MAX_ELECTIONS`].
+#[deprecated(note = "renamed to `MAX_ELECTIONS`")]
+pub const MAX_WISHES: usize = MAX_ELECTIONS;
 
 #[cfg(test)]
 mod tests {
@@ -95,12 +112,12 @@ mod tests {
 
     #[test]
     fn text_round_trips() {
-        let wishes = [
-            Wish { kind: ElectionType::Preferred, partition: 0, leader_epoch: Some(3) },
-            Wish { kind: ElectionType::Unclean, partition: 9999, leader_epoch: None },
+        let requests = [
+            ElectionRequest { kind: ElectionType::Preferred, partition: 0, leader_epoch: Some(3) },
+            ElectionRequest { kind: ElectionType::Unclean, partition: 9999, leader_epoch: None },
         ];
-        assert_eq!(text(&wishes), "preferred:0@3,unclean:9999");
-        assert_eq!(parse(&text(&wishes)).unwrap(), wishes);
+        assert_eq!(text(&requests), "preferred:0@3,unclean:9999");
+        assert_eq!(parse(&text(&requests)).unwrap(), requests);
         assert_eq!(parse(" unclean:1 , preferred:2").unwrap().len(), 2, "whitespace is allowed");
         assert_eq!(parse("unclean:1#2").unwrap(), parse("unclean:1").unwrap());
     }
@@ -112,7 +129,7 @@ mod tests {
         {
             assert!(parse(text).is_err(), "{text}");
         }
-        assert!(parse(&vec!["unclean:0"; MAX_WISHES].join(",")).is_ok());
-        assert!(parse(&vec!["unclean:0"; MAX_WISHES + 1].join(",")).is_err());
+        assert!(parse(&vec!["unclean:0"; MAX_ELECTIONS].join(",")).is_ok());
+        assert!(parse(&vec!["unclean:0"; MAX_ELECTIONS + 1].join(",")).is_err());
     }
 }

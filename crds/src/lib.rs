@@ -16,6 +16,7 @@ pub mod connect;
 pub mod connector;
 pub mod credentials;
 pub mod deleted;
+mod deprecated;
 pub mod elections;
 pub mod listeners;
 pub mod mirror;

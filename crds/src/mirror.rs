@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use patterns::Patterns;
 pub use plan::{ClientProperties, MirrorPlan, MirrorPlans, Phase};
 pub use record::{MIRRORS_KEY, MirrorRecord, MirrorRecords, plans_of};
-pub use report::{Blocker, Lag, MirrorReport, PartReport, ReadyPartition, Trouble};
+pub use report::{Blocker, Lag, MirrorFindings, MirrorIssue, MirrorReport, ReadyPartition};
 pub use topics::{ClaimOutcome, Claims, ComparedPartition, PartitionSet, TopicsReport};
 
 use crate::ConfigValue;
@@ -207,3 +207,11 @@ pub struct MirroredTopic {
     /// Seconds since the topic was last caught up.
     pub seconds_behind: i64,
 }
+
+/// The former name of [`MirrorIssue`].
+#[deprecated(note = "renamed to `MirrorIssue`")]
+pub type Trouble = MirrorIssue;
+
+/// The former name of [`MirrorFindings`].
+#[deprecated(note = "renamed to `MirrorFindings`")]
+pub type PartReport = MirrorFindings;

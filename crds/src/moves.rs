@@ -21,7 +21,7 @@ pub struct Moves(pub BTreeMap<i32, Vec<i32>>);
 /// The error for an invalid replica assignment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a replica assignment such as 0=1,2;1=2,3, got {0:?}")]
-pub struct NoMoves(String);
+pub struct ParseMovesError(String);
 
 impl fmt::Display for Moves {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -35,10 +35,10 @@ impl fmt::Display for Moves {
 }
 
 impl FromStr for Moves {
-    type Err = NoMoves;
+    type Err = ParseMovesError;
 
-    fn from_str(text: &str) -> Result<Self, NoMoves> {
-        let wrong = || NoMoves(text.chars().take(100).collect());
+    fn from_str(text: &str) -> Result<Self, ParseMovesError> {
+        let wrong = || ParseMovesError(text.chars().take(100).collect());
         if text.len() > MAX_TEXT {
             return Err(wrong());
         }
@@ -60,6 +60,10 @@ fn read(text: &str) -> Option<(i32, Vec<i32>)> {
     let fits = replicas.len() <= MAX_REPLICAS && distinct.len() == replicas.len();
     (fits && replicas.iter().all(|id| *id >= 0)).then_some((partition, replicas))
 }
+
+/// The former name of [`ParseMovesError`].
+#[deprecated(note = "renamed to `ParseMovesError`")]
+pub type NoMoves = ParseMovesError;
 
 #[cfg(test)]
 mod tests {

@@ -7,9 +7,9 @@ mod topic;
 mod tests;
 
 pub use objects::{
-    authority_config_map, authority_secret, bootstrap_service, broker_host, broker_of_lease, broker_of_pod,
-    broker_service, chunk_of_object, config_map, credentials_secret, external_service, headless_service,
-    kafka_uuid, lease, listeners_secret, partitions_object, pod, stateful_set, zookeeper_service,
+    bootstrap_service, broker_host, broker_of_lease, broker_of_pod, broker_service, ca_config_map, ca_secret,
+    chunk_of_object, config_map, credentials_secret, external_service, headless_service, kafka_uuid, lease,
+    listeners_secret, partitions_object, pod, stateful_set, zookeeper_service,
 };
 pub use topic::{
     InvalidName, MAX_TOPIC_NAME, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name,
@@ -85,7 +85,7 @@ pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";
 /// Annotation of a KafkaCluster: a new value retries an image upgrade that was rolled back.
 pub const RETRY_UPGRADE: &str = "milena.dev/retry-upgrade";
 /// Annotation of a KafkaCluster: declares that etcd was restored from a backup, see
-/// [`crate::restore::Declared`]. The operator removes it once the newest state of every partition is
+/// [`crate::restore::DeclaredRestore`]. The operator removes it once the newest state of every partition is
 /// restored.
 pub const RESTORED: &str = "milena.dev/restored";
 /// Annotation of a KafkaCluster: the uid of the KafkaCluster whose prefix in the bucket it takes over.
@@ -129,7 +129,7 @@ pub const OFFLINE_PARTITIONS: &str = "milena.dev/offline-partitions";
 /// format of [`crate::partition::Offline`].
 pub const OLDER_STATES: &str = "milena.dev/older-states";
 /// Annotation of a broker's Lease: topics to delete permanently, in the format of
-/// [`crate::deleted::ForGood`].
+/// [`crate::deleted::PermanentDeletions`].
 pub const DELETED_FOR_GOOD: &str = "milena.dev/deleted-for-good";
 /// Annotation of a broker's Lease: bytes that new replicas still have to copy from this leader. Absent if
 /// there are none.
@@ -167,3 +167,17 @@ pub const ZOOKEEPER_PORT: u16 = 2181;
 pub const SCHEMAS_PORT: u16 = 8081;
 /// Port of probes and metrics.
 pub const HTTP_PORT: u16 = 9404;
+
+/// The former name of [`ca_config_map`].
+#[deprecated(note = "renamed to `ca_config_map`")]
+#[must_use]
+pub fn authority_config_map(cluster: &str) -> String {
+    ca_config_map(cluster)
+}
+
+/// The former name of [`ca_secret`].
+#[deprecated(note = "renamed to `ca_secret`")]
+#[must_use]
+pub fn authority_secret(cluster: &str) -> String {
+    ca_secret(cluster)
+}

@@ -27,7 +27,7 @@ pub struct OwnReplicas {
 /// The error for an invalid list of partitions with a custom replica count.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a replica count and partitions such as 2=0,7, got {0:?}")]
-pub struct NoOwnReplicas(String);
+pub struct ParseOwnReplicasError(String);
 
 impl OwnReplicas {
     /// Reads the annotation of a topic with `asked` replicas. The result is empty if it was written for
@@ -67,9 +67,9 @@ impl fmt::Display for OwnReplicas {
 }
 
 impl FromStr for OwnReplicas {
-    type Err = NoOwnReplicas;
+    type Err = ParseOwnReplicasError;
 
-    fn from_str(text: &str) -> Result<Self, NoOwnReplicas> {
+    fn from_str(text: &str) -> Result<Self, ParseOwnReplicasError> {
         let read = || {
             let (asked, partitions) = text.split_once('=').filter(|_| text.len() <= MAX_TEXT)?;
             let partition =
@@ -77,9 +77,13 @@ impl FromStr for OwnReplicas {
             let partitions = partitions.split(',').map(partition).collect::<Option<_>>()?;
             Some(Self { asked: asked.trim().parse().ok()?, partitions })
         };
-        read().ok_or_else(|| NoOwnReplicas(text.chars().take(100).collect()))
+        read().ok_or_else(|| ParseOwnReplicasError(text.chars().take(100).collect()))
     }
 }
+
+/// The former name of [`ParseOwnReplicasError`].
+#[deprecated(note = "renamed to `ParseOwnReplicasError`")]
+pub type NoOwnReplicas = ParseOwnReplicasError;
 
 #[cfg(test)]
 mod tests {

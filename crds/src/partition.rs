@@ -22,9 +22,9 @@ use uuid::Uuid;
 pub use offline::Offline;
 pub use remote::{RemoteChange, RemoteData, RemoteState};
 pub use report::Report;
-pub use restore::Recollection;
+pub use restore::RememberedState;
 pub use text::ParseError;
-pub use transition::{Illegal, NotPossible, check_transition};
+pub use transition::{IllegalTransition, TransitionError, check_transition};
 
 /// Maximum number of replicas per partition.
 pub const MAX_REPLICAS: usize = 64;
@@ -171,3 +171,15 @@ impl PartitionState {
 fn find(members: &[Member], broker: i32) -> Option<Generation> {
     members.iter().find(|member| member.broker == broker).map(|member| member.generation)
 }
+
+/// The former name of [`TransitionError`].
+#[deprecated(note = "renamed to `TransitionError`")]
+pub type NotPossible = TransitionError;
+
+/// The former name of [`IllegalTransition`].
+#[deprecated(note = "renamed to `IllegalTransition`")]
+pub type Illegal = IllegalTransition;
+
+/// The former name of [`RememberedState`].
+#[deprecated(note = "renamed to `RememberedState`")]
+pub type Recollection = RememberedState;

@@ -25,7 +25,7 @@ const MAX_ID: usize = 64;
 
 /// An etcd restore that a user has declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Declared {
+pub struct DeclaredRestore {
     /// The whole annotation.
     pub text: String,
     /// Id of the restore: the annotation without its `without=` parts.
@@ -34,7 +34,7 @@ pub struct Declared {
     pub without: BTreeSet<i32>,
 }
 
-impl Declared {
+impl DeclaredRestore {
     /// Reads the declaration from a KafkaCluster's annotations.
     #[must_use]
     pub fn of(annotations: Option<&BTreeMap<String, String>>) -> Option<Self> {
@@ -116,6 +116,10 @@ impl KafkaPartitionsSpec {
     }
 }
 
+/// The former name of [`DeclaredRestore`].
+#[deprecated(note = "renamed to `DeclaredRestore`")]
+pub type Declared = DeclaredRestore;
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -166,8 +170,9 @@ mod tests {
 
     #[test]
     fn skipped_brokers_do_not_change_the_restore_id() {
-        let of = |text: &str| Declared::of(Some(&[(names::RESTORED.to_owned(), text.to_owned())].into()));
-        assert_eq!(Declared::of(None), None);
+        let of =
+            |text: &str| DeclaredRestore::of(Some(&[(names::RESTORED.to_owned(), text.to_owned())].into()));
+        assert_eq!(DeclaredRestore::of(None), None);
         for (text, id, without) in [
             ("true", "true", vec![]),
             ("true without=2", "true", vec![2]),

@@ -301,7 +301,7 @@ pub fn count() -> usize {
 fn with_rules(mut definition: CustomResourceDefinition, rules: &[Rule]) -> CustomResourceDefinition {
     let schemas = definition.spec.versions.iter_mut().filter_map(|version| version.schema.as_mut());
     for schema in schemas.filter_map(|schema| schema.open_api_v3_schema.as_mut()) {
-        plain(schema);
+        remove_nullable(schema);
         for rule in rules {
             let Some(field) = rule
                 .path
@@ -331,15 +331,15 @@ impl Rule {
 
 /// Removes `nullable` recursively. The API server then drops nulls, as kubectl users expect, and rules need
 /// not handle null.
-fn plain(schema: &mut JSONSchemaProps) {
+fn remove_nullable(schema: &mut JSONSchemaProps) {
     schema.nullable = None;
     for field in schema.properties.iter_mut().flat_map(|fields| fields.values_mut()) {
-        plain(field);
+        remove_nullable(field);
     }
     if let Some(JSONSchemaPropsOrBool::Schema(values)) = &mut schema.additional_properties {
-        plain(values);
+        remove_nullable(values);
     }
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
-        plain(items);
+        remove_nullable(items);
     }
 }

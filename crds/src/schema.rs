@@ -40,12 +40,7 @@ use serde::{Deserialize, Serialize};
         json_path = ".status.version",
         description = "Last registered version"
     ),
-    printcolumn(
-        name = "Id",
-        type_ = "integer",
-        json_path = ".status.id",
-        description = "Schema id"
-    ),
+    printcolumn(name = "Id", type_ = "integer", json_path = ".status.id", description = "Schema id"),
     printcolumn(
         name = "Ready",
         type_ = "string",

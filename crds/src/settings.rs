@@ -37,7 +37,9 @@ pub use group_table::GROUP_SETTINGS;
 pub use kind::{Range, SettingType};
 pub use offset_reset::OffsetReset;
 pub use refused::{REFUSED, Refusal};
-pub(crate) use schema::{broker_config_schema, groups_config_schema, own_config_schema, topic_config_schema};
+pub(crate) use schema::{
+    broker_config_schema, groups_config_schema, per_broker_config_schema, topic_config_schema,
+};
 pub use topic::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY, TOPIC_SETTINGS};
 pub use usual::usual;
 
@@ -237,14 +239,14 @@ pub fn check_broker_config(config: &BTreeMap<String, ConfigValue>) -> Result<(),
 }
 
 /// Maximum number of characters of a key or value that an error quotes.
-const SHOWN: usize = 100;
+const MAX_QUOTED_CHARS: usize = 100;
 
 /// Truncates a key or value for use in a message.
 #[must_use]
 pub fn shown(text: &str) -> String {
-    match text.char_indices().nth(SHOWN) {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
         None => text.to_owned(),
-        Some(_) => text.chars().take(SHOWN).chain("…".chars()).collect(),
+        Some(_) => text.chars().take(MAX_QUOTED_CHARS).chain("…".chars()).collect(),
     }
 }
 
@@ -267,11 +269,16 @@ fn unknown(scope: &'static str, table: &[Setting], name: &str) -> SettingError {
 }
 
 /// Maximum edit distance for a "did you mean" suggestion.
-const NEAR: usize = 3;
+const MAX_EDIT_DISTANCE: usize = 3;
 
 fn nearest(table: &[Setting], name: &str) -> Option<&'static str> {
     let near = |known: &'static str| (edits(known, name), known);
-    table.iter().map(|s| near(s.name)).filter(|(edits, _)| *edits <= NEAR).min().map(|(_, known)| known)
+    table
+        .iter()
+        .map(|s| near(s.name))
+        .filter(|(edits, _)| *edits <= MAX_EDIT_DISTANCE)
+        .min()
+        .map(|(_, known)| known)
 }
 
 /// Computes the Levenshtein distance, one row at a time.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{ConfigValue, names};
-use requests::CarriedOut;
+use requests::CompletedRequests;
 
 /// Maximum number of partitions per topic.
 pub const MAX_PARTITIONS: i32 = 10_000;
@@ -160,7 +160,7 @@ pub struct KafkaTopicStatus {
     /// Completed requests, by the annotation that made them. A completed request is ignored if it stays in the
     /// annotation or is re-applied. To repeat it, append `#` and any text.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub carried_out: CarriedOut,
+    pub carried_out: CompletedRequests,
 }
 
 impl KafkaTopic {
@@ -199,7 +199,7 @@ impl KafkaTopic {
     /// Returns the Kafka topic name. After the partitions are created, changes of the spec are ignored.
     #[must_use]
     pub fn topic_name(&self) -> &str {
-        self.served().and_then(|status| status.topic_name.as_deref()).unwrap_or_else(|| self.asked_name())
+        self.served().and_then(|status| status.topic_name.as_deref()).unwrap_or_else(|| self.requested_name())
     }
 
     fn served(&self) -> Option<&KafkaTopicStatus> {
@@ -209,15 +209,16 @@ impl KafkaTopic {
     /// Returns the condition reason and message for spec changes that cannot be applied to a topic that has
     /// `partitions` partitions. Returns `None` if there are none, or if the topic does not exist yet.
     #[must_use]
-    pub fn not_followed(&self, partitions: i32) -> Option<(&'static str, String)> {
+    pub fn unapplied_spec(&self, partitions: i32) -> Option<(&'static str, String)> {
         let (cluster, name, spec) = (self.cluster_name(), self.topic_name(), &self.spec);
         let mut all = Vec::new();
         if spec.cluster != cluster {
             let message = format!("spec.cluster is {}, but the topic belongs to {cluster}", spec.cluster);
             all.push(("ClusterStays", format!("{message}: create a new KafkaTopic to use another cluster")));
         }
-        if self.asked_name() != name {
-            let message = format!("spec.topicName is {}, but the topic is named {name}", self.asked_name());
+        if self.requested_name() != name {
+            let message =
+                format!("spec.topicName is {}, but the topic is named {name}", self.requested_name());
             all.push(("NameStays", format!("{message}: create a new KafkaTopic to use another name")));
         }
         let asked = spec.partitions;
@@ -234,7 +235,7 @@ impl KafkaTopic {
     }
 
     /// Returns `spec.topicName`, else the object's name.
-    fn asked_name(&self) -> &str {
+    fn requested_name(&self) -> &str {
         match &self.spec.topic_name {
             Some(name) => name,
             None => self.metadata.name.as_deref().unwrap_or_default(),
@@ -269,10 +270,10 @@ mod tests {
         ] {
             let served = topic(spec, true);
             assert_eq!((served.cluster_name(), served.topic_name()), ("demo", "a"), "{spec}");
-            assert_eq!(served.not_followed(3).map(|(reason, _)| reason), differs, "{spec}");
+            assert_eq!(served.unapplied_spec(3).map(|(reason, _)| reason), differs, "{spec}");
             let new = topic(spec, false);
             assert_eq!(
-                (new.cluster_name(), new.topic_name(), new.not_followed(0)),
+                (new.cluster_name(), new.topic_name(), new.unapplied_spec(0)),
                 (cluster, name, None),
                 "{spec}"
             );

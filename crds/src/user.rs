@@ -331,11 +331,11 @@ impl KafkaUser {
     /// so the ACLs never pass to another principal.
     #[must_use]
     pub fn user_name(&self) -> String {
-        let asked = self.asked_name();
-        match self.kept_name() {
+        let asked = self.requested_name();
+        match self.established_name() {
             // Without `spec.userName`, the name depends on the authentication type and changes with it.
             Some(kept)
-                if self.spec.user_name.is_some() || !self.own_names().iter().any(|own| own == kept) =>
+                if self.spec.user_name.is_some() || !self.default_names().iter().any(|own| own == kept) =>
             {
                 kept.to_owned()
             }
@@ -345,8 +345,8 @@ impl KafkaUser {
 
     /// Returns `spec.userName`, else the object's name. A user with TLS authentication is named by the
     /// certificate subject.
-    fn asked_name(&self) -> String {
-        let [plain, subject] = self.own_names();
+    fn requested_name(&self) -> String {
+        let [plain, subject] = self.default_names();
         let kind = self.spec.authentication.as_ref().map(|authentication| authentication.kind);
         match (&self.spec.user_name, kind) {
             (Some(name), _) => name.clone(),
@@ -356,12 +356,12 @@ impl KafkaUser {
     }
 
     /// Returns the possible user names if `spec.userName` is not set.
-    fn own_names(&self) -> [String; 2] {
+    fn default_names(&self) -> [String; 2] {
         let own = self.metadata.name.as_deref().unwrap_or_default();
         [own.to_owned(), format!("CN={own}")]
     }
 
-    fn kept_name(&self) -> Option<&str> {
+    fn established_name(&self) -> Option<&str> {
         let status = self.status.as_ref().filter(|status| status.cluster.is_some());
         status.and_then(|status| status.username.as_deref())
     }
@@ -369,7 +369,7 @@ impl KafkaUser {
     /// Returns a message about spec changes that cannot be applied to the existing user, or `None` if there
     /// are none.
     #[must_use]
-    pub fn not_followed(&self) -> Option<String> {
+    pub fn unapplied_spec(&self) -> Option<String> {
         let mut all = Vec::new();
         if self.cluster_name() != self.spec.cluster {
             all.push(format!(
@@ -378,7 +378,7 @@ impl KafkaUser {
                 self.cluster_name()
             ));
         }
-        let (asked, name) = (self.asked_name(), self.user_name());
+        let (asked, name) = (self.requested_name(), self.user_name());
         if asked != name {
             all.push(format!("spec.userName is {asked}, but the user is named {name}"));
         }
@@ -418,7 +418,7 @@ mod tests {
         ] {
             let user = user(spec, there);
             assert_eq!(
-                (user.user_name().as_str(), user.not_followed().is_some()),
+                (user.user_name().as_str(), user.unapplied_spec().is_some()),
                 (name, told),
                 "{spec} {there:?}"
             );

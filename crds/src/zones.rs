@@ -82,7 +82,7 @@ pub struct AddressRange {
 /// The error for an invalid CIDR.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid CIDR such as 10.0.0.0/19, 10.0.0.7/32 or fd00::/64")]
-pub struct NoAddressRange(String);
+pub struct ParseAddressRangeError(String);
 
 /// Length of the prefix of an IPv4-mapped IPv6 address, in bits.
 const MAPPED_PREFIX: u8 = 96;
@@ -119,9 +119,9 @@ impl From<IpAddr> for AddressRange {
 }
 
 impl FromStr for AddressRange {
-    type Err = NoAddressRange;
+    type Err = ParseAddressRangeError;
 
-    fn from_str(text: &str) -> Result<Self, NoAddressRange> {
+    fn from_str(text: &str) -> Result<Self, ParseAddressRangeError> {
         let read = || {
             let (address, prefix) = text.trim().split_once('/')?;
             let (address, prefix): (IpAddr, u8) = (address.parse().ok()?, prefix.parse().ok()?);
@@ -130,7 +130,7 @@ impl FromStr for AddressRange {
                 None => Self::around(address, prefix),
             }
         };
-        read().ok_or_else(|| NoAddressRange(text.chars().take(100).collect()))
+        read().ok_or_else(|| ParseAddressRangeError(text.chars().take(100).collect()))
     }
 }
 
@@ -181,6 +181,10 @@ impl ZoneMap {
         ranges.find_map(|range| self.zones.get(&range))?.as_ref()
     }
 }
+
+/// The former name of [`ParseAddressRangeError`].
+#[deprecated(note = "renamed to `ParseAddressRangeError`")]
+pub type NoAddressRange = ParseAddressRangeError;
 
 #[cfg(test)]
 mod tests {

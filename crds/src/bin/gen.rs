@@ -46,10 +46,7 @@ fn main() -> ExitCode {
             if std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
                 continue;
             }
-            eprintln!(
-                "{} is out of date: run `cargo run -p milena-crds --bin gen`",
-                path.display()
-            );
+            eprintln!("{} is out of date: run `cargo run -p milena-crds --bin gen`", path.display());
             good = false;
         } else if let Err(error) = std::fs::write(&path, text) {
             eprintln!("{}: {error}", path.display());

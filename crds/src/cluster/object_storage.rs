@@ -33,7 +33,7 @@ pub struct ObjectStorage {
 }
 
 const URL: &str = "^((s3|gs|az)://[A-Za-z0-9][A-Za-z0-9/_.=-]*|file:///.+)$";
-const MOMENT: &str =
+const RESTORE_POINT: &str =
     "^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$";
 
 /// Another cluster's bucket, from which this cluster is initialized. It is never written to.
@@ -47,7 +47,7 @@ pub struct Origin {
     /// The restore point, such as 2026-03-01T12:00:00Z. `milena backup list` shows the available ones.
     /// Default: the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64), regex(pattern = MOMENT))]
+    #[schemars(length(max = 64), regex(pattern = RESTORE_POINT))]
     pub moment: Option<String>,
     /// Topics to restore, with * as a wildcard. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -11,7 +11,7 @@ use crate::names;
 #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
 pub struct SchemaRegistry {
     /// Port of the registry.
-    #[serde(default = "usual_port")]
+    #[serde(default = "default_port")]
     #[schemars(range(min = 1024, max = 65535))]
     pub port: u16,
     /// The only listener whose TLS and authentication settings the registry accepts. Default: those of any
@@ -33,6 +33,6 @@ impl super::KafkaClusterSpec {
     }
 }
 
-fn usual_port() -> u16 {
+fn default_port() -> u16 {
     names::SCHEMAS_PORT
 }

@@ -21,10 +21,10 @@ impl Patterns {
         let mut left_out = self.0.iter().filter_map(|pattern| pattern.strip_prefix('!'));
         let mut taken = self.0.iter().filter(|pattern| !pattern.starts_with('!')).peekable();
         let is_taken = match taken.peek() {
-            Some(_) => taken.any(|pattern| fits(pattern, name)),
+            Some(_) => taken.any(|pattern| matches_pattern(pattern, name)),
             None => !self.0.is_empty(),
         };
-        is_taken && !left_out.any(|pattern| fits(pattern, name))
+        is_taken && !left_out.any(|pattern| matches_pattern(pattern, name))
     }
 
     /// Returns whether there are no patterns, in which case no name matches.
@@ -37,7 +37,10 @@ impl Patterns {
     pub fn literals(&self) -> impl Iterator<Item = &str> {
         let is_literal = |pattern: &&str| !pattern.starts_with('!') && !pattern.contains('*');
         let is_excluded = |name: &str| {
-            self.0.iter().filter_map(|pattern| pattern.strip_prefix('!')).any(|pattern| fits(pattern, name))
+            self.0
+                .iter()
+                .filter_map(|pattern| pattern.strip_prefix('!'))
+                .any(|pattern| matches_pattern(pattern, name))
         };
         self.0.iter().map(String::as_str).filter(is_literal).filter(move |name| !is_excluded(name))
     }
@@ -45,13 +48,13 @@ impl Patterns {
     /// Returns whether names other than the [`Self::literals`] can match.
     #[must_use]
     pub fn has_wildcard(&self) -> bool {
-        !self.is_empty() && self.taking().iter().any(|pattern| pattern.contains('*'))
+        !self.is_empty() && self.inclusions().iter().any(|pattern| pattern.contains('*'))
     }
 
     /// Returns a name that both pattern lists match, with `~` in place of arbitrary text.
     #[must_use]
     pub fn common_name(&self, other: &Self) -> Option<String> {
-        let (ours, theirs) = (self.taking(), other.taking());
+        let (ours, theirs) = (self.inclusions(), other.inclusions());
         let pairs = ours.iter().flat_map(|one| theirs.iter().map(move |other| (*one, *other)));
         pairs
             .map(|(one, other)| name_for_both(one, other))
@@ -59,10 +62,11 @@ impl Patterns {
     }
 
     /// Returns the patterns that are not exclusions.
-    fn taking(&self) -> Vec<&str> {
-        let taking = self.0.iter().map(String::as_str).filter(|pattern| !pattern.starts_with('!'));
-        let taking: Vec<&str> = taking.map(|pattern| if pattern == ".*" { "*" } else { pattern }).collect();
-        if taking.is_empty() { vec!["*"] } else { taking }
+    fn inclusions(&self) -> Vec<&str> {
+        let inclusions = self.0.iter().map(String::as_str).filter(|pattern| !pattern.starts_with('!'));
+        let inclusions: Vec<&str> =
+            inclusions.map(|pattern| if pattern == ".*" { "*" } else { pattern }).collect();
+        if inclusions.is_empty() { vec!["*"] } else { inclusions }
     }
 }
 
@@ -86,7 +90,7 @@ fn name_for_both(one: &str, other: &str) -> String {
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     // MirrorMaker's pattern for all names.
     if pattern == ".*" {
         return true;

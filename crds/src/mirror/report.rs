@@ -19,7 +19,7 @@ pub struct MirrorReport {
     /// The round of that phase.
     pub round: i64,
     /// The merged findings of the broker's tasks.
-    pub found: PartReport,
+    pub found: MirrorFindings,
     /// In a cutover without the source: topic id, partition and high watermark of each partition that the
     /// broker leads.
     pub ends: Vec<(Uuid, i32, i64)>,
@@ -28,7 +28,7 @@ pub struct MirrorReport {
 /// The findings of one of a broker's mirror tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct PartReport {
+pub struct MirrorFindings {
     /// Partitions that this broker leads and that are ready for the next phase.
     pub ready: Vec<ReadyPartition>,
     /// Descriptions of what the next phase is waiting for. It does not start while any broker lists
@@ -39,7 +39,7 @@ pub struct PartReport {
     /// Lag by topic, for the partitions that this broker leads.
     pub lag: BTreeMap<String, Lag>,
     /// Problems to report to the user.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<MirrorIssue>,
     /// Failed checks that block the next cutover or failback.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blockers: Vec<Blocker>,
@@ -68,7 +68,7 @@ pub struct Lag {
 
 /// A problem with a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Trouble {
+pub struct MirrorIssue {
     /// Condition reason, such as `SourceUnreachable`.
     pub reason: String,
     /// What happened, and what to do.
@@ -77,7 +77,7 @@ pub struct Trouble {
     pub stops_cut: bool,
 }
 
-/// A failed check. Unlike a [`Trouble`], it leaves the mirror Ready, and `spec.skipChecks` overrides it.
+/// A failed check. Unlike a [`MirrorIssue`], it leaves the mirror Ready, and `spec.skipChecks` overrides it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Blocker {
@@ -108,9 +108,9 @@ impl Lag {
     }
 }
 
-impl PartReport {
+impl MirrorFindings {
     /// Adds the findings of another task or broker.
-    pub fn merge(&mut self, other: &PartReport) {
+    pub fn merge(&mut self, other: &MirrorFindings) {
         self.ready.extend(&other.ready);
         self.topics.merge(&other.topics);
         self.waits_for.extend(other.waits_for.iter().cloned());

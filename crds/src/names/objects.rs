@@ -69,14 +69,14 @@ pub fn credentials_secret(cluster: &str) -> String {
 
 /// Returns the name of the ConfigMap with the cluster CA's certificate as `ca.crt`: `demo-ca`.
 #[must_use]
-pub fn authority_config_map(cluster: &str) -> String {
+pub fn ca_config_map(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
 /// Returns the name of the Secret with the CA's certificate and key, which only the operator reads:
 /// `demo-ca`.
 #[must_use]
-pub fn authority_secret(cluster: &str) -> String {
+pub fn ca_secret(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 

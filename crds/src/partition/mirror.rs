@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{NotPossible, PartitionState};
+use super::{PartitionState, TransitionError};
 
 impl PartitionState {
     /// Returns this state with `mirror=` set or cleared. The leader epoch is unchanged, so clients see no
     /// error.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] if the state already has that value.
-    pub fn with_mirror(&self, mirror: Option<Arc<str>>) -> Result<Self, NotPossible> {
+    /// [`TransitionError::Nothing`] if the state already has that value.
+    pub fn with_mirror(&self, mirror: Option<Arc<str>>) -> Result<Self, TransitionError> {
         if self.mirror == mirror {
-            return Err(NotPossible::Nothing);
+            return Err(TransitionError::Nothing);
         }
         Self { mirror, ..self.bump()? }.checked()
     }
@@ -36,7 +36,7 @@ mod tests {
         assert_eq!((cut.leader_epoch, cut.partition_epoch, &cut.mirror), (3, 6, &None));
         check_transition(&old, &cut, 1).unwrap();
         check_transition(&cut, &cut.with_mirror(Some("old".into())).unwrap(), 1).unwrap();
-        assert_eq!(cut.with_mirror(None), Err(NotPossible::Nothing));
+        assert_eq!(cut.with_mirror(None), Err(TransitionError::Nothing));
         let elected = PartitionState { mirror: None, ..old.elect(1).unwrap() };
         assert!(check_transition(&old, &elected, 1).is_err());
     }
@@ -51,7 +51,7 @@ mod tests {
             old.change_isr(3, old.isr[..1].to_vec(), 1),
             old.recover(1, renewed, 3),
             old.elect_unclean(1, renewed),
-            old.put_back([]),
+            old.restore_above([]),
         ] {
             assert_eq!(next.unwrap().mirror, old.mirror);
         }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     ParseError, PartitionKey,
-    text::{self, wrong},
+    text::{self, parse_error},
 };
 
 /// Maximum length of the text, in bytes. It is limited because every renewal rewrites the Lease.
@@ -98,8 +98,8 @@ impl FromStr for Offline {
         };
         match text {
             "*" => Ok(Self::All),
-            text if text.len() > MAX_TEXT => Err(wrong("the list of partitions is too long", "")),
-            text => read().ok_or_else(|| wrong("not a list of partitions", text)),
+            text if text.len() > MAX_TEXT => Err(parse_error("the list of partitions is too long", "")),
+            text => read().ok_or_else(|| parse_error("not a list of partitions", text)),
         }
     }
 }
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!("".parse(), Ok(Offline::default()));
         assert_eq!(Offline::default().to_string(), "");
         for wrong in ["x", "/", ";", "00000000-0000-0000-0000-000000000001/", "**"] {
-            assert!(wrong.parse::<Offline>().is_err(), "{wrong}");
+            assert!(wrong.parse::<Offline>().is_err(), "{parse_error}");
         }
     }
 

@@ -4,7 +4,7 @@
 //! leader completes it, because only a leader removes members (rule 7). Removing a replica raises the leader
 //! epoch, so nothing that the broker reported earlier counts if it becomes a replica again (rule 14).
 
-use super::{Member, NotPossible, PartitionState};
+use super::{Member, PartitionState, TransitionError};
 
 impl PartitionState {
     /// Returns whether a reassignment is in progress.
@@ -35,14 +35,14 @@ impl PartitionState {
     /// Returns `min.insync.replicas` for a topic that does not set it, given the cluster default `usual`. The
     /// result tolerates the loss of one replica, so a default never blocks writes.
     #[must_use]
-    pub fn usual_min_in_sync(&self, usual: usize) -> usize {
+    pub fn default_min_in_sync(&self, usual: usize) -> usize {
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
         usual.min(replicas.saturating_sub(1)).max(1)
     }
 
     /// Returns whether a reassignment is in progress and all target replicas are in the ISR.
     #[must_use]
-    pub fn has_arrived(&self) -> bool {
+    pub fn is_target_in_sync(&self) -> bool {
         self.is_reassigning() && self.target().iter().all(|id| self.in_isr(*id).is_some())
     }
 
@@ -53,14 +53,14 @@ impl PartitionState {
     /// replicas takes effect immediately.
     ///
     /// # Errors
-    /// [`NotPossible::Invalid`] if `target` is not a valid replica list, [`NotPossible::Nothing`] if it is
+    /// [`TransitionError::Invalid`] if `target` is not a valid replica list, [`TransitionError::Nothing`] if it is
     /// already the target.
-    pub fn reassign(&self, target: &[i32]) -> Result<Self, NotPossible> {
+    pub fn reassign(&self, target: &[i32]) -> Result<Self, TransitionError> {
         if target.is_empty() {
-            return Err(NotPossible::Invalid("a partition needs a replica"));
+            return Err(TransitionError::Invalid("a partition needs a replica"));
         }
         if target == self.target() {
-            return Err(NotPossible::Nothing);
+            return Err(TransitionError::Nothing);
         }
         let original = self.original();
         let counts = |id: &i32| self.in_isr(*id).or(self.in_elr(*id)).is_some();
@@ -81,19 +81,19 @@ impl PartitionState {
     /// makes this change in its own epoch, and continues in the next epoch if a replica is removed.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] if there is no reassignment or a target replica is out of sync,
-    /// [`NotPossible::Invalid`] if the leader is being removed, [`NotPossible::LeaderEpoch`] if the leader
+    /// [`TransitionError::Nothing`] if there is no reassignment or a target replica is out of sync,
+    /// [`TransitionError::Invalid`] if the leader is being removed, [`TransitionError::LeaderEpoch`] if the leader
     /// has changed.
-    pub fn complete(&self, leader_epoch: i32) -> Result<Self, NotPossible> {
-        let leader = self.leader.ok_or(NotPossible::Offline)?;
+    pub fn complete(&self, leader_epoch: i32) -> Result<Self, TransitionError> {
+        let leader = self.leader.ok_or(TransitionError::Offline)?;
         if leader_epoch != self.leader_epoch {
-            return Err(NotPossible::LeaderEpoch { current: self.leader_epoch, claimed: leader_epoch });
+            return Err(TransitionError::LeaderEpoch { current: self.leader_epoch, claimed: leader_epoch });
         }
-        if !self.has_arrived() {
-            return Err(NotPossible::Nothing);
+        if !self.is_target_in_sync() {
+            return Err(TransitionError::Nothing);
         }
         if self.removing.contains(&leader) {
-            return Err(NotPossible::Invalid("a leader removed itself"));
+            return Err(TransitionError::Invalid("a leader removed itself"));
         }
         let stays = |member: &&Member| !self.removing.contains(&member.broker);
         let mut next = self.bump()?;
@@ -107,8 +107,8 @@ impl PartitionState {
         next.checked()
     }
 
-    fn raise_leader_epoch(&mut self) -> Result<(), NotPossible> {
-        self.leader_epoch = self.leader_epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
+    fn raise_leader_epoch(&mut self) -> Result<(), TransitionError> {
+        self.leader_epoch = self.leader_epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
         Ok(())
     }
 
@@ -122,13 +122,15 @@ impl PartitionState {
 }
 
 /// Checks that `new` follows from `old` by starting, retargeting or completing a reassignment.
-pub(super) fn judge(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
+pub(super) fn check_reassignment(old: &PartitionState, new: &PartitionState) -> Result<(), &'static str> {
     let begun = old.reassign(&new.target());
     let ended = old.complete(old.leader_epoch);
     if begun.as_ref() == Ok(new) || ended.as_ref() == Ok(new) {
         return Ok(());
     }
-    Err("replicas change only by reassignment: the leader removes old replicas once all target replicas are in sync")
+    Err(
+        "replicas change only by reassignment: the leader removes old replicas once all target replicas are in sync",
+    )
 }
 
 fn without(all: &[i32], some: &[i32]) -> Vec<i32> {

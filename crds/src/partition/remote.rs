@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr};
 
 use super::{
     ParseError, PartitionKey, PartitionState,
-    text::{number, wrong},
+    text::{number, parse_error},
 };
 use crate::KafkaPartitionsSpec;
 
@@ -93,7 +93,7 @@ impl FromStr for RemoteState {
             };
             Some(Self { version: number(version)?, data })
         };
-        read().ok_or_else(|| wrong("not a remote state", text))
+        read().ok_or_else(|| parse_error("not a remote state", text))
     }
 }
 

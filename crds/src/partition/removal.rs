@@ -4,23 +4,23 @@
 //! The operator acts on the leader's behalf. The caller must ensure that the leader has just confirmed that
 //! it is running with the log generation in its ISR entry.
 
-use super::{Member, NotPossible, PartitionState};
+use super::{Member, PartitionState, TransitionError};
 
 impl PartitionState {
     /// Returns whether the `dead` members can be removed: the leader is alive, `min_insync_replicas` members
     /// remain, and the ELR is empty. Otherwise only the leader removes them, and they join the ELR.
     #[must_use]
-    pub fn can_do_without(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
+    pub fn can_remove_dead(&self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> bool {
         let stay = self.isr.iter().filter(|member| !dead(member.broker)).count();
         let leader_stays = self.leader.is_some_and(|leader| !dead(leader));
         leader_stays && self.elr.is_empty() && stay < self.isr.len() && stay >= min_insync_replicas
     }
 
-    /// Removes the `dead` members if [`PartitionState::can_do_without`] allows it. No epoch changes, because
+    /// Removes the `dead` members if [`PartitionState::can_remove_dead`] allows it. No epoch changes, because
     /// this is part of the transition that produced `self`.
     #[must_use]
-    pub fn doing_without(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
-        if self.can_do_without(&dead, min_insync_replicas) {
+    pub fn without_dead(mut self, dead: impl Fn(i32) -> bool, min_insync_replicas: usize) -> Self {
+        if self.can_remove_dead(&dead, min_insync_replicas) {
             self.isr.retain(|member| !dead(member.broker));
         }
         self
@@ -29,16 +29,16 @@ impl PartitionState {
     /// Removes the `dead` members without changing the leader.
     ///
     /// # Errors
-    /// [`NotPossible::Nothing`] if [`PartitionState::can_do_without`] is false.
+    /// [`TransitionError::Nothing`] if [`PartitionState::can_remove_dead`] is false.
     pub fn remove_dead(
         &self,
         dead: impl Fn(i32) -> bool,
         min_insync_replicas: usize,
-    ) -> Result<Self, NotPossible> {
-        if !self.can_do_without(&dead, min_insync_replicas) {
-            return Err(NotPossible::Nothing);
+    ) -> Result<Self, TransitionError> {
+        if !self.can_remove_dead(&dead, min_insync_replicas) {
+            return Err(TransitionError::Nothing);
         }
-        self.bump()?.doing_without(dead, min_insync_replicas).checked()
+        self.bump()?.without_dead(dead, min_insync_replicas).checked()
     }
 
     /// For an election from `old` to `self` that also removed members, returns `self` with those members
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn election_removes_dead_members() {
-        let new = three().elect(1).unwrap().doing_without(|id| id == 0, 2);
+        let new = three().elect(1).unwrap().without_dead(|id| id == 0, 2);
         let text =
             "replicas=0,1,2 leader=1 leaderEpoch=4 partitionEpoch=6 isr=1.0000000b-0,2.0000000c-0 elr=";
         assert_eq!(new.to_string(), text);
@@ -81,10 +81,10 @@ mod tests {
     #[test]
     fn removal_keeps_the_leader_and_min_isr() {
         let old = three();
-        assert_eq!(old.remove_dead(|id| id > 0, 2), Err(NotPossible::Nothing));
-        assert_eq!(old.remove_dead(|id| id == 0, 1), Err(NotPossible::Nothing));
-        assert_eq!(old.remove_dead(|_| false, 1), Err(NotPossible::Nothing));
-        assert_eq!(old.offline().unwrap().remove_dead(|id| id == 2, 1), Err(NotPossible::Nothing));
+        assert_eq!(old.remove_dead(|id| id > 0, 2), Err(TransitionError::Nothing));
+        assert_eq!(old.remove_dead(|id| id == 0, 1), Err(TransitionError::Nothing));
+        assert_eq!(old.remove_dead(|_| false, 1), Err(TransitionError::Nothing));
+        assert_eq!(old.offline().unwrap().remove_dead(|id| id == 2, 1), Err(TransitionError::Nothing));
         let new = old.remove_dead(|id| id > 0, 1).unwrap();
         assert_eq!((new.isr.len(), new.elr.len(), new.leader_epoch), (1, 0, 3));
         check_transition(&old, &new, 1).unwrap();

@@ -1,10 +1,10 @@
 //! Ordering of partition states, and recovery of the newest state after an etcd restore (rule 13).
 
-use super::{NotPossible, PartitionState};
+use super::{PartitionState, TransitionError};
 
 /// The state of a partition that a broker has persisted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recollection {
+pub struct RememberedState {
     /// The newest state that the broker has acted on or was about to act on, if any.
     pub state: Option<PartitionState>,
     /// The highest leader epoch that the broker rejects from now on.
@@ -30,13 +30,13 @@ impl PartitionState {
     /// epoch) pairs in `seen`. A broker that remembers any of those states accepts the result as newer.
     ///
     /// # Errors
-    /// [`NotPossible::EpochsUsedUp`].
-    pub fn put_back(&self, seen: impl IntoIterator<Item = (i32, i32)>) -> Result<Self, NotPossible> {
+    /// [`TransitionError::EpochsUsedUp`].
+    pub fn restore_above(&self, seen: impl IntoIterator<Item = (i32, i32)>) -> Result<Self, TransitionError> {
         let highest = |(leader, partition): (i32, i32), (other_leader, other_partition): (i32, i32)| {
             (leader.max(other_leader), partition.max(other_partition))
         };
         let (leader_epoch, partition_epoch) = seen.into_iter().fold(self.epochs(), highest);
-        let above = |epoch: i32| epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp);
+        let above = |epoch: i32| epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp);
         Ok(Self {
             leader: None,
             leader_epoch: above(leader_epoch)?,
@@ -73,12 +73,12 @@ mod tests {
     #[test]
     fn restored_state_is_newer_than_all_seen_states() {
         let newest = state(7, 12, "0.0000000a-0");
-        let back = newest.put_back([(3, 20), (9, 1)]).unwrap();
+        let back = newest.restore_above([(3, 20), (9, 1)]).unwrap();
         assert_eq!(
             back.to_string(),
             "replicas=0,1 leader=none leaderEpoch=10 partitionEpoch=21 isr=0.0000000a-0 elr="
         );
         assert!(back.is_successor_of(&newest) && back.is_successor_of(&state(9, 20, "0.0000000a-1")));
-        assert_eq!(newest.put_back([(i32::MAX, 0)]), Err(NotPossible::EpochsUsedUp));
+        assert_eq!(newest.restore_above([(i32::MAX, 0)]), Err(TransitionError::EpochsUsedUp));
     }
 }

@@ -98,7 +98,7 @@ fn election_from_isr_keeps_the_isr() {
     let next = three().elect(1).unwrap();
     assert_eq!((next.leader, next.leader_epoch, next.partition_epoch), (Some(1), 1, 1));
     assert_eq!(next.isr, three().isr);
-    assert_eq!(three().elect(3), Err(NotPossible::NotEligible(3)));
+    assert_eq!(three().elect(3), Err(TransitionError::NotEligible(3)));
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn member_removed_below_min_insync_replicas_joins_the_elr() {
 #[test]
 fn lowering_min_isr_lets_the_leader_clear_the_elr() {
     let one = three().change_isr(0, members(&[0, 1]), 2).unwrap().change_isr(0, members(&[0]), 2).unwrap();
-    assert_eq!(one.change_isr(0, members(&[0]), 2), Err(NotPossible::Nothing));
+    assert_eq!(one.change_isr(0, members(&[0]), 2), Err(TransitionError::Nothing));
     let next = one.change_isr(0, members(&[0]), 1).unwrap();
     assert_eq!((&next.isr, next.elr.len()), (&members(&[0]), 0));
     check_transition(&one, &next, 1).unwrap();
@@ -137,12 +137,12 @@ fn election_from_elr_moves_the_old_isr_to_the_elr() {
 fn a_leader_changes_the_isr_only_in_its_own_epoch_and_never_removes_itself() {
     let state = three().elect(1).unwrap();
     let old = state.change_isr(0, members(&[1]), 2);
-    assert_eq!(old, Err(NotPossible::LeaderEpoch { current: 1, claimed: 0 }));
-    assert!(matches!(state.change_isr(1, members(&[0, 2]), 2), Err(NotPossible::Invalid(_))));
-    assert_eq!(state.change_isr(1, members(&[0, 1, 2]), 2), Err(NotPossible::Nothing));
+    assert_eq!(old, Err(TransitionError::LeaderEpoch { current: 1, claimed: 0 }));
+    assert!(matches!(state.change_isr(1, members(&[0, 2]), 2), Err(TransitionError::Invalid(_))));
+    assert_eq!(state.change_isr(1, members(&[0, 1, 2]), 2), Err(TransitionError::Nothing));
     let offline = state.offline().unwrap();
-    assert_eq!(offline.change_isr(2, members(&[0]), 2), Err(NotPossible::Offline));
-    assert_eq!(offline.offline(), Err(NotPossible::Offline));
+    assert_eq!(offline.change_isr(2, members(&[0]), 2), Err(TransitionError::Offline));
+    assert_eq!(offline.offline(), Err(TransitionError::Offline));
 }
 
 #[test]
@@ -152,18 +152,18 @@ fn recovery_renews_one_entry_on_the_same_disk() {
     assert_eq!((next.leader, next.leader_epoch), (Some(2), 8));
     assert_eq!(next.in_isr(2), Some(generation(3)));
     assert_eq!(next.in_isr(0), Some(generation(1)));
-    assert_eq!(state.recover(2, generation(1), 0), Err(NotPossible::OtherDisk(2)));
+    assert_eq!(state.recover(2, generation(1), 0), Err(TransitionError::OtherDisk(2)));
     let other = Generation { disk: 1, unclean_starts: 9 };
-    assert_eq!(state.recover(2, other, 0), Err(NotPossible::OtherDisk(2)));
-    assert_eq!(state.recover(9, generation(3), 0), Err(NotPossible::NotEligible(9)));
+    assert_eq!(state.recover(2, other, 0), Err(TransitionError::OtherDisk(2)));
+    assert_eq!(state.recover(9, generation(3), 0), Err(TransitionError::NotEligible(9)));
 }
 
 #[test]
 fn epochs_do_not_wrap() {
     let last = PartitionState { partition_epoch: i32::MAX, ..three() };
-    assert_eq!(last.elect(1), Err(NotPossible::EpochsUsedUp));
+    assert_eq!(last.elect(1), Err(TransitionError::EpochsUsedUp));
     let last = PartitionState { leader_epoch: i32::MAX, ..three() };
-    assert_eq!(last.offline(), Err(NotPossible::EpochsUsedUp));
+    assert_eq!(last.offline(), Err(TransitionError::EpochsUsedUp));
 }
 
 #[test]
@@ -277,7 +277,7 @@ proptest! {
             state.change_isr(state.leader_epoch, isr, min),
             state.recover(any_member, renewed, 0),
             state.remove_dead(dead, min),
-            state.elect(any_member).map(|next| next.doing_without(dead, min)),
+            state.elect(any_member).map(|next| next.without_dead(dead, min)),
         ];
         for next in changes.into_iter().flatten() {
             check_transition(&state, &next, min).unwrap();

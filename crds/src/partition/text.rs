@@ -17,10 +17,10 @@ pub struct ParseError {
 }
 
 /// Maximum number of input characters that an error quotes.
-const SHOWN: usize = 200;
+const MAX_QUOTED_CHARS: usize = 200;
 
-pub(super) fn wrong(what: &'static str, text: &str) -> ParseError {
-    ParseError { what, text: text.chars().take(SHOWN).collect() }
+pub(super) fn parse_error(what: &'static str, text: &str) -> ParseError {
+    ParseError { what, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
 }
 
 /// Parses a decimal number, rejecting signs and leading zeros so that each number has one form.
@@ -46,7 +46,7 @@ impl FromStr for Generation {
             let disk = if hex { u32::from_str_radix(disk, 16).ok()? } else { return None };
             Some(Self { disk, unclean_starts: number(starts)? })
         };
-        read().ok_or_else(|| wrong("not a log generation", text))
+        read().ok_or_else(|| parse_error("not a log generation", text))
     }
 }
 
@@ -60,7 +60,7 @@ impl FromStr for Member {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let member = || wrong("not a broker and its log generation", text);
+        let member = || parse_error("not a broker and its log generation", text);
         let (broker, generation) = text.split_once('.').ok_or_else(member)?;
         Ok(Self { broker: number(broker).ok_or_else(member)?, generation: generation.parse()? })
     }
@@ -83,7 +83,7 @@ impl FromStr for PartitionKey {
             let topic_id = if plain { Uuid::try_parse(id).ok()? } else { return None };
             Some(Self { topic_id, partition: number(partition)? })
         };
-        read().ok_or_else(|| wrong("not a topic id and partition", text))
+        read().ok_or_else(|| parse_error("not a topic id and partition", text))
     }
 }
 
@@ -138,8 +138,8 @@ impl Text {
 impl fmt::Display for PartitionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// Capacity that fits 3 replicas, in bytes.
-        const USUAL: usize = 160;
-        let mut text = Text(String::with_capacity(USUAL));
+        const CAPACITY: usize = 160;
+        let mut text = Text(String::with_capacity(CAPACITY));
         text.add("replicas=").ids(&self.replicas).add(" leader=");
         match self.leader {
             Some(leader) => text.number(leader),
@@ -163,16 +163,16 @@ fn fields(text: &str) -> Option<[&str; 8]> {
     const NAMES: [&str; 8] =
         ["replicas=", "leader=", "leaderEpoch=", "partitionEpoch=", "isr=", "elr=", "adding=", "removing="];
     /// Number of mandatory fields.
-    const ALWAYS: usize = 6;
+    const REQUIRED_FIELDS: usize = 6;
     let mut values = [""; 8];
     let mut parts = text.split(' ').peekable();
     for (index, (name, value)) in NAMES.iter().zip(&mut values).enumerate() {
-        if index == ALWAYS && parts.peek().is_none() {
+        if index == REQUIRED_FIELDS && parts.peek().is_none() {
             return Some(values);
         }
         *value = parts.next()?.strip_prefix(name)?;
     }
-    let moves = values.iter().skip(ALWAYS).any(|value| !value.is_empty());
+    let moves = values.iter().skip(REQUIRED_FIELDS).any(|value| !value.is_empty());
     (moves && parts.next().is_none()).then_some(values)
 }
 
@@ -192,7 +192,7 @@ impl FromStr for PartitionState {
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
         if text.len() > MAX_TEXT {
-            return Err(wrong("the partition state is too long", text));
+            return Err(parse_error("the partition state is too long", text));
         }
         let read = || {
             let last =
@@ -211,8 +211,8 @@ impl FromStr for PartitionState {
                 mirror,
             })
         };
-        let state: Self = read().ok_or_else(|| wrong("not a partition state", text))?;
-        state.validate().map_err(|what| wrong(what, text))?;
+        let state: Self = read().ok_or_else(|| parse_error("not a partition state", text))?;
+        state.validate().map_err(|what| parse_error(what, text))?;
         Ok(state)
     }
 }

@@ -5,7 +5,7 @@ use super::{Generation, Member, PartitionState, reassign};
 
 /// The error for a transition that is not allowed in the current state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotPossible {
+pub enum TransitionError {
     /// Replicas or in-sync replicas are missing, repeated or unknown.
     #[error("the resulting state is invalid: {0}")]
     Invalid(&'static str),
@@ -37,7 +37,7 @@ pub enum NotPossible {
 /// The error for a state that is not a legal successor of another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}: {old} -> {new}")]
-pub struct Illegal {
+pub struct IllegalTransition {
     why: &'static str,
     old: String,
     new: String,
@@ -48,8 +48,8 @@ impl PartitionState {
     /// order.
     ///
     /// # Errors
-    /// [`NotPossible::Invalid`] if no replica is in sync or the lists break the invariants of a state.
-    pub fn create(replicas: Vec<i32>, isr: Vec<Member>) -> Result<Self, NotPossible> {
+    /// [`TransitionError::Invalid`] if no replica is in sync or the lists break the invariants of a state.
+    pub fn create(replicas: Vec<i32>, isr: Vec<Member>) -> Result<Self, TransitionError> {
         let leader = isr.first().map(|member| member.broker);
         let elr = Vec::new();
         let (adding, removing) = (Vec::new(), Vec::new());
@@ -65,7 +65,7 @@ impl PartitionState {
             mirror: None,
         };
         if leader.is_none() {
-            return Err(NotPossible::Invalid("no replica is in sync"));
+            return Err(TransitionError::Invalid("no replica is in sync"));
         }
         state.checked()
     }
@@ -74,16 +74,16 @@ impl PartitionState {
     /// leader epoch.
     ///
     /// An election from the ISR keeps the ISR. An election from the ELR makes `broker` the only ISR member.
-    /// No replica leaves both sets; only [`PartitionState::doing_without`] removes dead ones.
+    /// No replica leaves both sets; only [`PartitionState::without_dead`] removes dead ones.
     ///
     /// # Errors
-    /// [`NotPossible::NotEligible`] if `broker` is in neither ISR nor ELR.
-    pub fn elect(&self, broker: i32) -> Result<Self, NotPossible> {
+    /// [`TransitionError::NotEligible`] if `broker` is in neither ISR nor ELR.
+    pub fn elect(&self, broker: i32) -> Result<Self, TransitionError> {
         let mut next = self.bump()?;
-        next.leader_epoch = self.leader_epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
+        next.leader_epoch = self.leader_epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
         next.leader = Some(broker);
         if self.in_isr(broker).is_none() {
-            let generation = self.in_elr(broker).ok_or(NotPossible::NotEligible(broker))?;
+            let generation = self.in_elr(broker).ok_or(TransitionError::NotEligible(broker))?;
             next.set_isr(self, vec![Member { broker, generation }]);
         }
         next.checked()
@@ -93,13 +93,13 @@ impl PartitionState {
     /// only slow steps down.
     ///
     /// # Errors
-    /// [`NotPossible::Offline`] if there is no leader.
-    pub fn offline(&self) -> Result<Self, NotPossible> {
+    /// [`TransitionError::Offline`] if there is no leader.
+    pub fn offline(&self) -> Result<Self, TransitionError> {
         if self.leader.is_none() {
-            return Err(NotPossible::Offline);
+            return Err(TransitionError::Offline);
         }
         let mut next = self.bump()?;
-        next.leader_epoch = self.leader_epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
+        next.leader_epoch = self.leader_epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
         next.leader = None;
         next.checked()
     }
@@ -111,17 +111,17 @@ impl PartitionState {
     /// was lowered.
     ///
     /// # Errors
-    /// [`NotPossible::LeaderEpoch`] if the leader has changed, [`NotPossible::Invalid`] if `isr` is not a set of
-    /// replicas that keeps the leader, [`NotPossible::Nothing`] if neither ISR nor ELR changes.
+    /// [`TransitionError::LeaderEpoch`] if the leader has changed, [`TransitionError::Invalid`] if `isr` is not a set of
+    /// replicas that keeps the leader, [`TransitionError::Nothing`] if neither ISR nor ELR changes.
     pub fn change_isr(
         &self,
         leader_epoch: i32,
         isr: Vec<Member>,
         min_insync_replicas: usize,
-    ) -> Result<Self, NotPossible> {
-        let leader = self.leader.ok_or(NotPossible::Offline)?;
+    ) -> Result<Self, TransitionError> {
+        let leader = self.leader.ok_or(TransitionError::Offline)?;
         if leader_epoch != self.leader_epoch {
-            return Err(NotPossible::LeaderEpoch { current: self.leader_epoch, claimed: leader_epoch });
+            return Err(TransitionError::LeaderEpoch { current: self.leader_epoch, claimed: leader_epoch });
         }
         let mut next = self.bump()?;
         next.set_isr(self, isr);
@@ -129,10 +129,10 @@ impl PartitionState {
             next.elr.clear();
         }
         if (&next.isr, &next.elr) == (&self.isr, &self.elr) {
-            return Err(NotPossible::Nothing);
+            return Err(TransitionError::Nothing);
         }
         if next.in_isr(leader) != self.in_isr(leader) {
-            return Err(NotPossible::Invalid("a leader renewed or removed itself"));
+            return Err(TransitionError::Invalid("a leader renewed or removed itself"));
         }
         next.checked()
     }
@@ -146,18 +146,23 @@ impl PartitionState {
     /// rejects.
     ///
     /// # Errors
-    /// [`NotPossible::NotEligible`], or [`NotPossible::OtherDisk`] if `generation` is not a later one of the same disk.
-    pub fn recover(&self, broker: i32, generation: Generation, refused: i32) -> Result<Self, NotPossible> {
+    /// [`TransitionError::NotEligible`], or [`TransitionError::OtherDisk`] if `generation` is not a later one of the same disk.
+    pub fn recover(
+        &self,
+        broker: i32,
+        generation: Generation,
+        refused: i32,
+    ) -> Result<Self, TransitionError> {
         if !self.is_unproven() {
             let known = self.in_isr(broker).or_else(|| self.in_elr(broker));
-            let known = known.ok_or(NotPossible::NotEligible(broker))?;
+            let known = known.ok_or(TransitionError::NotEligible(broker))?;
             if known.disk != generation.disk || generation.unclean_starts <= known.unclean_starts {
-                return Err(NotPossible::OtherDisk(broker));
+                return Err(TransitionError::OtherDisk(broker));
             }
         }
         let mut next = self.bump()?;
         let above = self.leader_epoch.max(refused);
-        next.leader_epoch = above.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
+        next.leader_epoch = above.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
         next.leader = Some(broker);
         let renewed = Member { broker, generation };
         let isr = match self.in_isr(broker) {
@@ -168,8 +173,8 @@ impl PartitionState {
         next.checked()
     }
 
-    pub(super) fn bump(&self) -> Result<Self, NotPossible> {
-        let partition_epoch = self.partition_epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp)?;
+    pub(super) fn bump(&self) -> Result<Self, TransitionError> {
+        let partition_epoch = self.partition_epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
         Ok(Self { partition_epoch, ..self.clone() })
     }
 
@@ -184,8 +189,8 @@ impl PartitionState {
         self.elr = self.replicas.iter().filter_map(left).collect();
     }
 
-    pub(super) fn checked(self) -> Result<Self, NotPossible> {
-        self.validate().map_err(NotPossible::Invalid)?;
+    pub(super) fn checked(self) -> Result<Self, TransitionError> {
+        self.validate().map_err(TransitionError::Invalid)?;
         Ok(self)
     }
 }
@@ -199,15 +204,19 @@ pub fn check_transition(
     old: &PartitionState,
     new: &PartitionState,
     min_insync_replicas: usize,
-) -> Result<(), Illegal> {
-    judge(old, new, min_insync_replicas).map_err(|why| Illegal {
+) -> Result<(), IllegalTransition> {
+    check_step(old, new, min_insync_replicas).map_err(|why| IllegalTransition {
         why,
         old: old.to_string(),
         new: new.to_string(),
     })
 }
 
-fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize) -> Result<(), &'static str> {
+fn check_step(
+    old: &PartitionState,
+    new: &PartitionState,
+    min_insync_replicas: usize,
+) -> Result<(), &'static str> {
     old.validate()?;
     new.validate()?;
     if old.partition_epoch.checked_add(1) != Some(new.partition_epoch) {
@@ -219,13 +228,13 @@ fn judge(old: &PartitionState, new: &PartitionState, min_insync_replicas: usize)
     }
     let placed = |state: &PartitionState| [&state.replicas, &state.adding, &state.removing].map(Clone::clone);
     if placed(old) != placed(new) {
-        return reassign::judge(old, new);
+        return reassign::check_reassignment(old, new);
     }
     if let Some(before) = new.before_removal(old) {
         if new.isr.len() < min_insync_replicas {
             return Err("an election must not shrink the ISR below the minimum");
         }
-        return judge(old, &before, min_insync_replicas);
+        return check_step(old, &before, min_insync_replicas);
     }
     let mut by_rule = old.clone();
     by_rule.set_isr(old, new.isr.clone());

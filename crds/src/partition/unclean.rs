@@ -1,19 +1,19 @@
 //! Unclean elections, which elect a replica whose current generation is in neither ISR nor ELR. They may lose
 //! acknowledged records, so they run only if a user or a config requests them.
 
-use super::{Generation, Member, NotPossible, PartitionState};
+use super::{Generation, Member, PartitionState, TransitionError};
 
 impl PartitionState {
     /// Elects `broker` regardless of its log. It becomes the only ISR member, and the ELR is cleared. The
     /// other replicas truncate their logs to match.
     ///
     /// # Errors
-    /// [`NotPossible::NotEligible`] if `broker` is not a replica.
-    pub fn elect_unclean(&self, broker: i32, generation: Generation) -> Result<Self, NotPossible> {
+    /// [`TransitionError::NotEligible`] if `broker` is not a replica.
+    pub fn elect_unclean(&self, broker: i32, generation: Generation) -> Result<Self, TransitionError> {
         if !self.replicas.contains(&broker) {
-            return Err(NotPossible::NotEligible(broker));
+            return Err(TransitionError::NotEligible(broker));
         }
-        let above = |epoch: i32| epoch.checked_add(1).ok_or(NotPossible::EpochsUsedUp);
+        let above = |epoch: i32| epoch.checked_add(1).ok_or(TransitionError::EpochsUsedUp);
         Ok(Self {
             leader: Some(broker),
             leader_epoch: above(self.leader_epoch)?,
@@ -49,6 +49,6 @@ mod tests {
         assert_eq!(new.to_string(), expected);
         assert!(new.is_unclean_successor_of(&old) && check_transition(&old, &new, 1).is_err());
         assert!(!old.is_unclean_successor_of(&new));
-        assert_eq!(old.elect_unclean(7, generation), Err(NotPossible::NotEligible(7)));
+        assert_eq!(old.elect_unclean(7, generation), Err(TransitionError::NotEligible(7)));
     }
 }

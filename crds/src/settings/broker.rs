@@ -1,8 +1,8 @@
 //! Broker configs that are supported, or that are commonly set and harmless.
 
 use super::row::{
-    BETWEEN_BROKERS, NO_KERBEROS, NO_LINGER, NO_POOLS, NO_PURGATORY, OFFLOADED, ONE_EXCHANGE, OWN_CHOICE,
-    OWN_SIZE, any_int, between, inherited, int, long, setting, short,
+    AUTO_OFFLOADED, AUTO_SIZED, INTER_BROKER_PROTOCOLS, NO_KERBEROS, NO_LINGER, NO_POOLS, NO_PURGATORY,
+    OFFLOADED, STREAMING_REPLICATION, any_int, between, inherited, int, long, setting, short,
 };
 use super::{Setting, SettingType};
 
@@ -98,8 +98,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "1000",
         "Purge interval of the fetch purgatory.",
     )
-        .restart()
-        .without_effect(NO_PURGATORY),
+    .restart()
+    .without_effect(NO_PURGATORY),
     setting(
         "follower.replication.throttled.rate",
         long(0),
@@ -222,7 +222,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "1048588",
         "Largest buffer that the coordinator keeps.",
     )
-    .without_effect(OWN_SIZE),
+    .without_effect(AUTO_SIZED),
     setting("group.coordinator.threads", int(1), "4", "Threads of the group coordinator.")
         .in_object()
         .without_effect(NO_POOLS),
@@ -261,7 +261,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "The default of share.assignor.offload.enable for groups that do not set it.",
     )
     .internal()
-    .without_effect(OWN_CHOICE),
+    .without_effect(AUTO_OFFLOADED),
     setting("group.share.assignors", SettingType::List(&["simple"]), "simple", "The assignor of share groups.")
         .in_object(),
     setting(
@@ -420,7 +420,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "The default of streams.assignor.offload.enable for groups that do not set it.",
     )
     .internal()
-    .without_effect(OWN_CHOICE),
+    .without_effect(AUTO_OFFLOADED),
     setting(
         "group.streams.assignors",
         SettingType::List(&["sticky"]),
@@ -588,7 +588,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "true",
         "Compact topics whose cleanup.policy includes compact.",
     )
-        .restart(),
+    .restart(),
     setting(
         "log.cleaner.io.buffer.load.factor",
         SettingType::Double(0.0, 1.0),
@@ -885,7 +885,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         .without_effect(NO_POOLS),
     setting("num.replica.fetchers", int(1), "1", "Number of replica fetchers per leader.")
         .high()
-        .without_effect(ONE_EXCHANGE),
+        .without_effect(STREAMING_REPLICATION),
     setting(
         "offset.metadata.max.bytes",
         int(0),
@@ -910,7 +910,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .high()
     .restart()
-    .without_effect(OWN_SIZE),
+    .without_effect(AUTO_SIZED),
     setting(
         "offsets.retention.check.interval.ms",
         long(1),
@@ -1022,7 +1022,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "30000",
         "Interval between checks for segments to upload or delete.",
     )
-        .restart(),
+    .restart(),
     setting("remote.log.reader.threads", int(1), "10", "Maximum number of concurrent bucket reads per broker.").restart(),
     setting("remote.log.storage.system.enable", SettingType::Bool, "false", "Whether tiered storage is enabled.")
         .restart()
@@ -1043,7 +1043,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting("replica.fetch.min.bytes", any_int(), "1", "Minimum bytes that a follower's fetch waits for.")
         .high()
         .restart()
-        .without_effect(ONE_EXCHANGE),
+        .without_effect(STREAMING_REPLICATION),
     setting(
         "replica.fetch.response.max.bytes",
         int(0),
@@ -1054,7 +1054,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting("replica.fetch.wait.max.ms", any_int(), "500", "How long a follower's fetch waits.")
         .high()
         .restart()
-        .without_effect(ONE_EXCHANGE),
+        .without_effect(STREAMING_REPLICATION),
     setting(
         "replica.lag.time.max.ms",
         long(i64::MIN),
@@ -1107,7 +1107,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     ),
     setting(
         "security.inter.broker.protocol",
-        SettingType::Enum(BETWEEN_BROKERS),
+        SettingType::Enum(INTER_BROKER_PROTOCOLS),
         "",
         "Whether replication traffic is plaintext or encrypted. By default it is encrypted if any client listener \
          is. Brokers authenticate each other in both cases.",
@@ -1128,7 +1128,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "1048588",
         "Largest buffer that the coordinator keeps.",
     )
-    .without_effect(OWN_SIZE),
+    .without_effect(AUTO_SIZED),
     setting(
         "share.coordinator.cold.partition.snapshot.interval.ms",
         int(1),
@@ -1144,7 +1144,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Read buffer size for loading share state.",
     )
     .in_object()
-    .without_effect(OWN_SIZE),
+    .without_effect(AUTO_SIZED),
     setting(
         "share.coordinator.snapshot.update.records.per.snapshot",
         between(0, 500),
@@ -1247,8 +1247,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "900000",
         "Maximum transaction timeout that a producer can request.",
     )
-        .high()
-        .restart(),
+    .high()
+    .restart(),
     setting(
         "transaction.partition.verification.enable",
         SettingType::Bool,

@@ -12,7 +12,7 @@ pub enum Scope {
 }
 
 /// Dynamic configs that cannot be set per broker.
-const DECIDED_FOR_ALL: [&str; 4] = [
+const CLUSTER_WIDE_ONLY: [&str; 4] = [
     "milena.max.share.version",
     "milena.max.streams.version",
     "min.insync.replicas",
@@ -21,8 +21,8 @@ const DECIDED_FOR_ALL: [&str; 4] = [
 
 impl Setting {
     /// Returns whether the config can be set per broker.
-    pub(super) fn can_be_own(&self) -> bool {
-        self.update == Update::Dynamic && !DECIDED_FOR_ALL.contains(&self.name)
+    pub(super) fn is_per_broker(&self) -> bool {
+        self.update == Update::Dynamic && !CLUSTER_WIDE_ONLY.contains(&self.name)
     }
 }
 
@@ -40,7 +40,7 @@ pub fn check_dynamic(scope: Scope, name: &str, value: &str) -> Result<(), Settin
             "Change it in spec.config of the KafkaCluster, or with --config on the command line",
         );
     }
-    if scope == Scope::OneBroker && !setting.can_be_own() {
+    if scope == Scope::OneBroker && !setting.is_per_broker() {
         return fixed(
             "for one broker",
             "It must be the same on all brokers: set it for the default entity, or for a topic",

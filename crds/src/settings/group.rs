@@ -60,7 +60,7 @@ pub fn check_group_config(config: &Config, broker: &Config) -> Result<(), Settin
     let conflict = |text: String| Err(SettingError::Conflict(text));
     for (name, least, most) in BOUNDS {
         let Some(value) = config.get(*name).and_then(|value| integer(value.as_str())) else { continue };
-        let bound = |name: &Option<&str>| name.map(|name| of_broker(name, broker));
+        let bound = |name: &Option<&str>| name.map(|name| broker_number(name, broker));
         // The messages match Kafka's.
         match (bound(least), bound(most)) {
             (Some(min), Some(max)) if value < min || value > max => {
@@ -135,15 +135,15 @@ pub fn group_value<'a>(name: &str, group: &'a Config, broker: &'a Config) -> Cow
     let value = group_setting(name).map(|setting| effective(setting, group, broker)).unwrap_or_default();
     let bounds = BOUNDS.iter().find(|(bounded, ..)| *bounded == name && group.contains_key(name));
     let (Some((_, least, most)), Some(own)) = (bounds, integer(&value)) else { return value };
-    let own = most.map_or(own, |most| own.min(of_broker(most, broker)));
-    Cow::Owned(least.map_or(own, |least| own.max(of_broker(least, broker))).to_string())
+    let own = most.map_or(own, |most| own.min(broker_number(most, broker)));
+    Cow::Owned(least.map_or(own, |least| own.max(broker_number(least, broker))).to_string())
 }
 
 fn number(name: &str, group: &Config, broker: &Config) -> i64 {
     integer(&group_value(name, group, broker)).unwrap_or_default()
 }
 
-fn of_broker(name: &str, broker: &Config) -> i64 {
+fn broker_number(name: &str, broker: &Config) -> i64 {
     let set = broker.get(name).map(|value| value.as_str());
     set.or_else(|| broker_setting(name)?.default).and_then(integer).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! All group configs of Kafka 4.4, one Milena-specific config, and the broker configs that bound them.
 
-use super::row::{MINUTE, OFFLOADED, OWN_CHOICE, between, int, long, same, setting};
+use super::row::{AUTO_OFFLOADED, MINUTE, OFFLOADED, between, int, long, same, setting};
 use super::{Setting, SettingType};
 
 /// All group configs, sorted by name.
@@ -65,20 +65,15 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     )
     .from(&[same("group.share.assignor.offload.enable")])
     .internal()
-    .without_effect(OWN_CHOICE),
+    .without_effect(AUTO_OFFLOADED),
     setting(
         "share.auto.offset.reset",
         SettingType::OffsetReset,
         "latest",
         "Where the group begins in a partition that it has not read yet.",
     ),
-    setting(
-        "share.delivery.count.limit",
-        int(2),
-        "5",
-        "Maximum number of delivery attempts per record.",
-    )
-    .from(&[same("group.share.delivery.count.limit")]),
+    setting("share.delivery.count.limit", int(2), "5", "Maximum number of delivery attempts per record.")
+        .from(&[same("group.share.delivery.count.limit")]),
     setting("share.heartbeat.interval.ms", int(1), "5000", "Heartbeat interval of the group's members.")
         .from(&[same("group.share.heartbeat.interval.ms")]),
     setting(
@@ -122,13 +117,8 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     )
     .from(&[same("group.streams.acceptable.recovery.lag")])
     .internal(),
-    setting(
-        "streams.assignment.interval.ms",
-        int(0),
-        "1000",
-        "Minimum interval between task assignments.",
-    )
-    .from(&[same("group.streams.assignment.interval.ms")]),
+    setting("streams.assignment.interval.ms", int(0), "1000", "Minimum interval between task assignments.")
+        .from(&[same("group.streams.assignment.interval.ms")]),
     setting("streams.assignor.name", SettingType::Enum(&["sticky"]), "sticky", "The group's assignor.")
         .from(&[same("group.streams.assignors")]),
     setting(
@@ -139,7 +129,7 @@ pub const GROUP_SETTINGS: &[Setting] = &[
     )
     .from(&[same("group.streams.assignor.offload.enable")])
     .internal()
-    .without_effect(OWN_CHOICE),
+    .without_effect(AUTO_OFFLOADED),
     setting("streams.heartbeat.interval.ms", int(1), "5000", "Heartbeat interval of the group's members.")
         .from(&[same("group.streams.heartbeat.interval.ms")]),
     setting(

@@ -9,17 +9,18 @@ pub struct Refusal {
     pub why: &'static str,
 }
 
-const ADDRESSES: &str =
-    "addresses are set with --listen, or in Kubernetes in spec.listeners of the KafkaCluster; remove this config";
+const ADDRESSES: &str = "addresses are set with --listen, or in Kubernetes in spec.listeners of the KafkaCluster; remove this config";
 const DIRECTORY: &str =
     "log directories are set on the command line, or in Kubernetes in spec.storage; remove this config";
-const IDENTITY: &str = "broker ids follow from --brokers, or in Kubernetes from spec.brokers; remove this config";
+const IDENTITY: &str =
+    "broker ids follow from --brokers, or in Kubernetes from spec.brokers; remove this config";
 const QUORUM: &str = "Milena has no metadata quorum; remove this config";
-const LISTENERS: &str = "TLS and authentication are set in spec.listeners of the KafkaCluster; remove this config";
+const LISTENERS: &str =
+    "TLS and authentication are set in spec.listeners of the KafkaCluster; remove this config";
 const TOKENS: &str = "delegation tokens are not supported; remove this config";
-const RIGHTS: &str =
+const AUTHORIZATION: &str =
     "authorization is set in spec.authorization of the KafkaCluster and in KafkaUsers; remove this config";
-const OWN_TIMES: &str = "brokers choose this interval or size automatically; remove this config";
+const AUTOMATIC: &str = "brokers choose this interval or size automatically; remove this config";
 const PLUGIN: &str = "Milena cannot load Java classes; remove this config";
 
 const fn refused(name: &'static str, why: &'static str) -> Refusal {
@@ -28,11 +29,11 @@ const fn refused(name: &'static str, why: &'static str) -> Refusal {
 
 /// The Kafka configs that are rejected with a specific reason.
 pub const REFUSED: &[Refusal] = &[
-    refused("add.partitions.to.txn.", OWN_TIMES),
+    refused("add.partitions.to.txn.", AUTOMATIC),
     refused("advertised.listeners", ADDRESSES),
     refused("alter.config.policy.class.name", PLUGIN),
-    refused("alter.log.dirs.replication.quota.window.", OWN_TIMES),
-    refused("authorizer.class.name", RIGHTS),
+    refused("alter.log.dirs.replication.quota.window.", AUTOMATIC),
+    refused("authorizer.class.name", AUTHORIZATION),
     refused("broker.heartbeat.interval.ms", QUORUM),
     refused("broker.id", IDENTITY),
     refused(
@@ -47,7 +48,7 @@ pub const REFUSED: &[Refusal] = &[
     refused("cordoned.log.dirs", "log directories cannot be cordoned; remove this config"),
     refused("create.topic.policy.class.name", PLUGIN),
     refused("delegation.token.", TOKENS),
-    refused("delete.records.purgatory.purge.interval.requests", OWN_TIMES),
+    refused("delete.records.purgatory.purge.interval.requests", AUTOMATIC),
     refused("early.start.listeners", ADDRESSES),
     refused(
         "follower.fetch.last.tiered.offset.enable",
@@ -55,7 +56,10 @@ pub const REFUSED: &[Refusal] = &[
     ),
     refused("group.coordinator.rebalance.protocols", "all protocols are always enabled; remove this config"),
     refused("group.share.dlq.manager.class.name", PLUGIN),
-    refused("group.share.enable", "features are enabled automatically once every broker supports them; remove this config"),
+    refused(
+        "group.share.enable",
+        "features are enabled automatically once every broker supports them; remove this config",
+    ),
     refused("group.share.persister.class.name", PLUGIN),
     refused("initial.broker.registration.timeout.ms", QUORUM),
     refused("inter.broker.listener.name", ADDRESSES),
@@ -64,9 +68,9 @@ pub const REFUSED: &[Refusal] = &[
     refused("listener.security.protocol.map", ADDRESSES),
     refused("listeners", ADDRESSES),
     refused("log.dir", DIRECTORY),
-    refused("log.dir.failure.timeout.ms", OWN_TIMES),
+    refused("log.dir.failure.timeout.ms", AUTOMATIC),
     refused("log.dirs", DIRECTORY),
-    refused("log.initial.task.delay.ms", OWN_TIMES),
+    refused("log.initial.task.delay.ms", AUTOMATIC),
     refused(
         "max.connections.per.ip.overrides",
         "max.connections.per.ip applies to every address; remove this config",
@@ -75,33 +79,30 @@ pub const REFUSED: &[Refusal] = &[
     refused("metric.reporters", "metrics are at the HTTP endpoint /metrics; remove this config"),
     refused("metrics.", "metrics are at the HTTP endpoint /metrics; remove this config"),
     refused("node.id", IDENTITY),
-    refused("num.replica.alter.log.dirs.threads", OWN_TIMES),
-    refused(
-        "offsets.topic.compression.codec",
-        "coordinator records are not compressed; remove this config",
-    ),
+    refused("num.replica.alter.log.dirs.threads", AUTOMATIC),
+    refused("offsets.topic.compression.codec", "coordinator records are not compressed; remove this config"),
     refused("principal.builder.class", PLUGIN),
     refused("process.roles", QUORUM),
-    refused("quota.window.", OWN_TIMES),
+    refused("quota.window.", AUTOMATIC),
     refused(
         "remote.",
         "tiered storage needs no plug-ins or thread pools here, only spec.objectStorage or --object-storage; remove this config",
     ),
-    refused("replica.fetch.backoff.ms", OWN_TIMES),
-    refused("replica.high.watermark.checkpoint.interval.ms", OWN_TIMES),
-    refused("replica.socket.", OWN_TIMES),
-    refused("replication.quota.window.", OWN_TIMES),
+    refused("replica.fetch.backoff.ms", AUTOMATIC),
+    refused("replica.high.watermark.checkpoint.interval.ms", AUTOMATIC),
+    refused("replica.socket.", AUTOMATIC),
+    refused("replication.quota.window.", AUTOMATIC),
     refused("sasl.", LISTENERS),
     refused("security.", LISTENERS),
     refused("server.max.startup.time.ms", QUORUM),
-    refused("socket.connection.setup.", OWN_TIMES),
+    refused("socket.connection.setup.", AUTOMATIC),
     refused("ssl.", LISTENERS),
-    refused("super.users", RIGHTS),
+    refused("super.users", AUTHORIZATION),
     refused("telemetry.max.bytes", "client telemetry is not supported; remove this config"),
-    refused("transaction.abort.timed.out.transaction.cleanup.interval.ms", OWN_TIMES),
-    refused("transaction.remove.expired.transaction.cleanup.interval.ms", OWN_TIMES),
-    refused("transaction.state.log.load.buffer.size", OWN_TIMES),
-    refused("unclean.leader.election.interval.ms", OWN_TIMES),
+    refused("transaction.abort.timed.out.transaction.cleanup.interval.ms", AUTOMATIC),
+    refused("transaction.remove.expired.transaction.cleanup.interval.ms", AUTOMATIC),
+    refused("transaction.state.log.load.buffer.size", AUTOMATIC),
+    refused("unclean.leader.election.interval.ms", AUTOMATIC),
     refused("zookeeper.", "Milena does not use ZooKeeper; remove this config"),
 ];
 

@@ -18,7 +18,7 @@ pub(super) const CLEANUP: &[&str] = &["compact", "delete"];
 /// Allowed values of `message.timestamp.type`.
 pub(super) const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 /// Allowed values of `security.inter.broker.protocol`. SASL does not apply between brokers.
-pub(super) const BETWEEN_BROKERS: &[&str] = &["PLAINTEXT", "SSL"];
+pub(super) const INTER_BROKER_PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL"];
 /// Levels of gzip. Level 0 (no compression) is not allowed.
 pub(super) const GZIP: SettingType = SettingType::Int(Range { min: -1, max: 9, except: Some(0) });
 /// Levels of lz4.
@@ -27,18 +27,19 @@ pub(super) const LZ4: SettingType = SettingType::Int(Range::new(1, 17));
 pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
 /// Why follower fetch configs are ignored.
-pub(super) const ONE_EXCHANGE: &str =
+pub(super) const STREAMING_REPLICATION: &str =
     "each pair of brokers has one connection, which streams records as they arrive";
 /// Why Kerberos configs are ignored.
 pub(super) const NO_KERBEROS: &str = "Kerberos is not supported";
 /// Why buffer sizes are ignored.
-pub(super) const OWN_SIZE: &str = "buffers are sized automatically";
+pub(super) const AUTO_SIZED: &str = "buffers are sized automatically";
 /// Why thread pool sizes are ignored.
-pub(super) const NO_POOLS: &str = "Milena has no such thread pool; connections run as async tasks on all CPUs";
+pub(super) const NO_POOLS: &str =
+    "Milena has no such thread pool; connections run as async tasks on all CPUs";
 /// Why the offload config of consumer group assignors is ignored.
 pub(super) const OFFLOADED: &str = "assignors always run in a background thread";
 /// Why it is ignored for assignors that are offloaded depending on their run time.
-pub(super) const OWN_CHOICE: &str = "the coordinator chooses where an assignor runs";
+pub(super) const AUTO_OFFLOADED: &str = "the coordinator chooses where an assignor runs";
 /// Why coordinator linger times are ignored.
 pub(super) const NO_LINGER: &str = "coordinators write pending records immediately";
 /// Why purgatory configs are ignored.

@@ -19,9 +19,9 @@ pub(crate) fn broker_config_schema(_: &mut SchemaGenerator) -> Schema {
 
 /// Returns the schema of KafkaCluster's `spec.configByBroker`. It omits descriptions, which `spec.config`
 /// already has.
-pub(crate) fn own_config_schema(_: &mut SchemaGenerator) -> Schema {
-    let own = BROKER_SETTINGS.iter().filter(|setting| setting.can_be_own());
-    let mut schema = schema_by_key(own.map(|setting| (setting.name.to_owned(), own_property(setting))));
+pub(crate) fn per_broker_config_schema(_: &mut SchemaGenerator) -> Schema {
+    let own = BROKER_SETTINGS.iter().filter(|setting| setting.is_per_broker());
+    let mut schema = schema_by_key(own.map(|setting| (setting.name.to_owned(), override_property(setting))));
     schema.insert("maxProperties".to_owned(), json!(MAX_BROKERS));
     schema
 }
@@ -29,7 +29,7 @@ pub(crate) fn own_config_schema(_: &mut SchemaGenerator) -> Schema {
 /// Returns the schema of KafkaCluster's `spec.configByGroup`.
 pub(crate) fn groups_config_schema(_: &mut SchemaGenerator) -> Schema {
     schema_by_key(GROUP_SETTINGS.iter().map(|setting| {
-        let mut schema = own_property(setting);
+        let mut schema = override_property(setting);
         if let Some(fields) = schema.as_object_mut() {
             fields.insert("description".to_owned(), json!(description(setting)));
         }
@@ -48,7 +48,7 @@ fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
 
 /// Returns the schema of a per-broker or per-group config. CEL rules on that many values would exceed the API
 /// server's cost budget, so the operator checks the bounds of numbers that are written as strings.
-fn own_property(setting: &Setting) -> Value {
+fn override_property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
         SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
             let pattern = if range.min >= 0 { NATURAL } else { INTEGER };

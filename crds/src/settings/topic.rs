@@ -31,7 +31,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "-1",
         "Compression level if compression.type is gzip; -1 is gzip's default.",
     )
-        .from(&[same("compression.gzip.level")]),
+    .from(&[same("compression.gzip.level")]),
     setting("compression.lz4.level", LZ4, "9", "Compression level if compression.type is lz4.")
         .from(&[same("compression.lz4.level")]),
     setting(
@@ -84,7 +84,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "60000",
         "Delay before the file of a deleted segment is removed from disk.",
     )
-        .from(&[same("log.segment.delete.delay.ms")]),
+    .from(&[same("log.segment.delete.delay.ms")]),
     setting(
         "flush.messages",
         long(1),
@@ -252,7 +252,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "10485760",
         "Maximum size of a segment's index. A full index rolls the segment.",
     )
-        .from(&[same("log.index.size.max.bytes")]),
+    .from(&[same("log.index.size.max.bytes")]),
     setting(
         "segment.jitter.ms",
         long(0),

@@ -3,12 +3,12 @@
 use super::Config;
 
 /// Minimum number of brokers for these defaults.
-const SEVERAL: i32 = 3;
+const MIN_BROKERS: i32 = 3;
 
 /// Returns the default configs of a KafkaCluster with `brokers` brokers.
 #[must_use]
 pub fn usual(brokers: i32) -> Config {
     let set = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
-    let set = set.into_iter().filter(|_| brokers >= SEVERAL);
+    let set = set.into_iter().filter(|_| brokers >= MIN_BROKERS);
     set.map(|(name, value)| (name.to_owned(), value.into())).collect()
 }

@@ -10,7 +10,7 @@ use kube::{Resource, ResourceExt as _};
 use crate::{KafkaCluster, KafkaTopic, connector, names};
 
 /// Completed requests, by annotation.
-pub type CarriedOut = BTreeMap<String, Vec<String>>;
+pub type CompletedRequests = BTreeMap<String, Vec<String>>;
 
 /// Maximum number of requests recorded per annotation. The oldest are dropped first.
 const MAX_REQUESTS: usize = 1024;
@@ -40,9 +40,9 @@ const ANNOTATIONS: [(&str, Form); 7] = [
 ];
 
 /// An object whose status records completed requests.
-pub trait Remembers: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Sized {
+pub trait HasCompletedRequests: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Sized {
     /// Returns the completed requests.
-    fn carried_out(&self) -> Option<&CarriedOut>;
+    fn carried_out(&self) -> Option<&CompletedRequests>;
 
     /// Returns the object without the completed requests in its annotations, which is how the operator and
     /// brokers read it.
@@ -54,14 +54,14 @@ pub trait Remembers: Resource<DynamicType = (), Scope = NamespaceResourceScope> 
     }
 }
 
-impl Remembers for KafkaTopic {
-    fn carried_out(&self) -> Option<&CarriedOut> {
+impl HasCompletedRequests for KafkaTopic {
+    fn carried_out(&self) -> Option<&CompletedRequests> {
         self.status.as_ref().map(|status| &status.carried_out)
     }
 }
 
-impl Remembers for KafkaCluster {
-    fn carried_out(&self) -> Option<&CarriedOut> {
+impl HasCompletedRequests for KafkaCluster {
+    fn carried_out(&self) -> Option<&CompletedRequests> {
         self.status.as_ref().map(|status| &status.carried_out)
     }
 }
@@ -73,7 +73,7 @@ pub fn plain(request: &str) -> &str {
 }
 
 /// Removes completed requests from `annotations`.
-pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &CarriedOut) {
+pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &CompletedRequests) {
     for (annotation, form) in ANNOTATIONS {
         let (Some(text), Some(done)) = (annotations.get(annotation), carried_out.get(annotation)) else {
             continue;
@@ -93,7 +93,7 @@ pub fn keep_open(annotations: &mut BTreeMap<String, String>, carried_out: &Carri
 /// Records an annotation's requests as completed. Elections with `@` are not recorded, because they apply to
 /// only one leader epoch. Neither are preferred elections, which are harmless and which scripts request
 /// repeatedly.
-pub fn remember(carried_out: &mut CarriedOut, annotation: &str, text: &str) {
+pub fn remember(carried_out: &mut CompletedRequests, annotation: &str, text: &str) {
     let Some((_, form)) = ANNOTATIONS.iter().find(|(name, _)| *name == annotation) else { return };
     let known = carried_out.entry(annotation.to_owned()).or_default();
     for one in requests(text, *form) {
@@ -117,12 +117,19 @@ fn requests(text: &str, form: Form) -> Vec<&str> {
     }
 }
 
+/// The former name of [`CompletedRequests`].
+#[deprecated(note = "renamed to `CompletedRequests`")]
+pub type CarriedOut = CompletedRequests;
+
+#[doc(hidden)]
+pub use HasCompletedRequests as Remembers;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn open(annotation: &str, text: &str, done: &[&str]) -> Option<String> {
-        let mut carried_out = CarriedOut::new();
+        let mut carried_out = CompletedRequests::new();
         done.iter().for_each(|text| remember(&mut carried_out, annotation, text));
         let mut annotations = BTreeMap::from([(annotation.to_owned(), text.to_owned())]);
         keep_open(&mut annotations, &carried_out);
@@ -157,7 +164,7 @@ mod tests {
 
     #[test]
     fn recorded_requests_are_bounded() {
-        let mut carried_out = CarriedOut::new();
+        let mut carried_out = CompletedRequests::new();
         for number in 0..=MAX_REQUESTS {
             remember(&mut carried_out, names::REPLACE_BROKERS, &format!("1#{number}"));
         }

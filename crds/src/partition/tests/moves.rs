@@ -18,21 +18,21 @@ fn reassignment_starts_with_old_and_new_replicas() {
     assert_eq!(state.to_string(), text);
     assert_eq!(text.parse(), Ok(state.clone()));
     assert_eq!((state.target(), state.original()), (vec![1, 2], vec![1, 0]));
-    assert_eq!(state.reassign(&[1, 2]), Err(NotPossible::Nothing));
-    assert!(matches!(state.reassign(&[]), Err(NotPossible::Invalid(_))));
-    assert!(matches!(state.reassign(&[3, 3]), Err(NotPossible::Invalid(_))));
-    assert!(matches!(state.reassign(&[-1]), Err(NotPossible::Invalid(_))));
+    assert_eq!(state.reassign(&[1, 2]), Err(TransitionError::Nothing));
+    assert!(matches!(state.reassign(&[]), Err(TransitionError::Invalid(_))));
+    assert!(matches!(state.reassign(&[3, 3]), Err(TransitionError::Invalid(_))));
+    assert!(matches!(state.reassign(&[-1]), Err(TransitionError::Invalid(_))));
 }
 
 #[test]
 fn completes_when_target_replicas_are_in_sync_and_one_leads() {
     let state = moving();
-    assert_eq!(state.complete(0), Err(NotPossible::Nothing));
+    assert_eq!(state.complete(0), Err(TransitionError::Nothing));
     let all = joined(&state, &[0, 1, 2]);
-    assert!(all.has_arrived() && !state.has_arrived());
-    assert!(matches!(all.complete(0), Err(NotPossible::Invalid(_))));
+    assert!(all.is_target_in_sync() && !state.is_target_in_sync());
+    assert!(matches!(all.complete(0), Err(TransitionError::Invalid(_))));
     let led = all.elect(1).unwrap();
-    assert_eq!(led.complete(0), Err(NotPossible::LeaderEpoch { current: 1, claimed: 0 }));
+    assert_eq!(led.complete(0), Err(TransitionError::LeaderEpoch { current: 1, claimed: 0 }));
     let done = led.complete(1).unwrap();
     // A removed replica sees a leader epoch above any in which it was a replica.
     assert_eq!(
@@ -40,7 +40,7 @@ fn completes_when_target_replicas_are_in_sync_and_one_leads() {
         "replicas=1,2 leader=1 leaderEpoch=2 partitionEpoch=4 isr=1.9f2c41d7-1,2.9f2c41d7-1 elr="
     );
     check_transition(&led, &done, 1).unwrap();
-    assert_eq!(done.complete(2), Err(NotPossible::Nothing));
+    assert_eq!(done.complete(2), Err(TransitionError::Nothing));
 }
 
 #[test]

@@ -7,6 +7,6 @@ spec:
   brokers: 3
   storage:
     size: 10Gi
-  config: # Kafka's own names; they are the defaults of topics, too
+  config: # Kafka's broker config keys, including the defaults for topics
     log.retention.hours: 168
     auto.create.topics.enable: true

@@ -1,4 +1,4 @@
-# The schema of the values in the topic of topic.yaml. In Kubernetes the cluster needs its registry first:
+# The value schema of the topic in topic.yaml. In Kubernetes, first enable the cluster's schema registry:
 #
 #   kubectl patch kafkacluster demo --type=merge -p '{"spec": {"schemaRegistry": {}}}'
 apiVersion: milena.dev/v1alpha1
@@ -9,7 +9,7 @@ spec:
   cluster: demo
   topic: sample # the subject is sample-value
   type: AVRO
-  compatibility: BACKWARD # a change that cannot read the records of the version before is refused
+  compatibility: BACKWARD # rejects a version that cannot read records of the previous one
   schema: |
     {
       "type": "record",

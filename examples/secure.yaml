@@ -1,5 +1,5 @@
-# A cluster whose clients are encrypted and known, and may do what they are given. Applications in Kubernetes show the
-# token of their ServiceAccount: nobody hands out a password.
+# A cluster with TLS, authentication and authorization. Applications in Kubernetes authenticate with their
+# ServiceAccount token, so they need no password.
 apiVersion: milena.dev/v1alpha1
 kind: KafkaCluster
 metadata:
@@ -13,7 +13,7 @@ spec:
     port: 9093
     tls: true
     authentication: {type: serviceaccount}
-  - name: external # for all who come from outside: one load balancer, with a port for each broker
+  - name: external # for external clients: one load balancer, with a port for each broker
     port: 9094
     type: loadbalancer
     tls: true
@@ -21,7 +21,7 @@ spec:
   authorization:
     superUsers: [admin]
 ---
-# The ServiceAccount `orders` may write and read the topic `orders`, in the words of Kubernetes' RBAC.
+# Kubernetes RBAC lets the ServiceAccount `orders` write and read the topic `orders`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -44,7 +44,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders}
 subjects:
 - {kind: ServiceAccount, name: orders}
 ---
-# A user from outside: the password is in the Secret `reports`, which the operator makes.
+# An external user. The operator generates the password and stores it in the Secret `reports`.
 apiVersion: milena.dev/v1alpha1
 kind: KafkaUser
 metadata:

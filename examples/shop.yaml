@@ -12,7 +12,7 @@ spec:
   cluster: default/demo
   partitions: 3
 ---
-# The ServiceAccount `checkout` of that namespace. The Secret `checkout` tells it where to connect.
+# The ServiceAccount `checkout` in that namespace. The Secret `checkout` has its connection details.
 apiVersion: milena.dev/v1alpha1
 kind: KafkaUser
 metadata:

@@ -1,11 +1,11 @@
-# What topics can say. `kubectl explain kafkatopic.spec` tells of each field, docs/settings.md of each setting.
+# Example topics. `kubectl explain kafkatopic.spec` describes each field, and docs/settings.md each config.
 apiVersion: milena.dev/v1alpha1
 kind: KafkaTopic
 metadata:
-  name: orders-v1 # a name that Kubernetes takes
+  name: orders-v1 # must be a valid Kubernetes name
 spec:
   cluster: demo
-  topicName: Orders.v1 # Kafka's name, where it is another; it never changes
+  topicName: Orders.v1 # the Kafka name, if it differs; cannot be changed
   partitions: 6 # can grow, never shrink
 ---
 apiVersion: milena.dev/v1alpha1
@@ -18,7 +18,7 @@ spec:
   config:
     compression.type: zstd # stored compressed, whatever the producer sends
     retention.ms: 3600000 # an hour
-    retention.bytes: 1073741824 # and no more than 1 GiB a partition
+    retention.bytes: 1073741824 # and at most 1 GiB per partition
     segment.bytes: 67108864
 ---
 apiVersion: milena.dev/v1alpha1
@@ -29,6 +29,6 @@ spec:
   cluster: demo
   partitions: 1
   config:
-    retention.ms: -1 # for ever
-    message.timestamp.type: LogAppendTime # the broker's time counts
-    flush.messages: 1 # acknowledged means on disk
+    retention.ms: -1 # forever
+    message.timestamp.type: LogAppendTime # the broker sets the timestamp
+    flush.messages: 1 # records are synced to disk before they are acknowledged

@@ -1,20 +1,21 @@
-# Values of the milena chart. values.schema.json says what each may be; a wrong one is refused.
+# Default values of the milena chart. They are validated against values.schema.json.
 
-# The objects are called RELEASE-milena, or as the release where that has "milena" in it. nameOverride stands for "milena" in this;
-# fullnameOverride is the whole name.
+# Objects are named RELEASE-milena, or RELEASE if the release name contains "milena". nameOverride replaces
+# "milena" in this rule, and fullnameOverride replaces the whole name.
 nameOverride: ""
 fullnameOverride: ""
 
 operator:
   image:
     repository: milena.dev/operator
-    # Empty: the version of the chart.
+    # Defaults to the chart's appVersion.
     tag: ""
-    # sha256:…; with it the tag decides nothing.
+    # Image digest (sha256:…). Takes precedence over the tag.
     digest: ""
     pullPolicy: IfNotPresent
-  # One at a time holds a Lease and works; the other takes over within 4 s where its node is lost: brokers that were lost
-  # with it wait for that, or, with one replica, until Kubernetes runs it elsewhere, which by its defaults takes 5 minutes.
+  # One replica holds the leader Lease, and another takes over within 4 s if its node fails. Failover of
+  # brokers on that node waits for the takeover. With 1 replica it waits until Kubernetes reschedules the
+  # operator, which takes 5 minutes by default.
   replicas: 2
   resources:
     requests: {cpu: 50m, memory: 32Mi}
@@ -26,7 +27,8 @@ operator:
     format: text
   podAnnotations: {}
   podLabels: {}
-  # Laid over runAsNonRoot and the runtime's seccomp profile. No user is named: the image has 65532, and OpenShift picks its own.
+  # Merged over runAsNonRoot and the RuntimeDefault seccomp profile. No user is set: the image runs as 65532,
+  # and OpenShift assigns its own.
   podSecurityContext: {}
   nodeSelector: {}
   tolerations: []
@@ -34,92 +36,97 @@ operator:
   priorityClassName: ""
 
 broker:
-  # What KafkaClusters run that name no image of their own.
+  # Default image for KafkaClusters that do not set spec.image.
   image:
     repository: milena.dev/broker
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
   log:
-    # What brokers log, as above. A change restarts them, one by one.
+    # Broker log level and format, as in operator.log. A change causes a rolling restart.
     level: info
     format: text
 
-# Secrets with credentials for the images' registry, by name: [{name: registry}]. For the operator's pod and for brokers, so they
-# are needed in the release's namespace and in each that has KafkaClusters.
+# Image pull Secrets: [{name: registry}]. The operator and the brokers both use them, so they must exist in
+# the release namespace and in every namespace with KafkaClusters.
 imagePullSecrets: []
 
-# Namespaces in which KafkaClusters are looked after. Empty: all of them.
+# Namespaces in which the operator manages KafkaClusters. Empty means all.
 watchNamespaces: []
 
 serviceAccount:
-  # Empty: the release's name.
+  # Defaults to the name of the chart's other objects.
   name: ""
   annotations: {}
 
 rbac:
-  # false: roles and bindings are made by other means.
+  # Create the roles and bindings. Set to false if you manage them yourself.
   create: true
-  # The operator may read nodes, which are in no namespace: replicas are spread over their zones, consumers read in their own, and clients that come by node ports
-  # are told their addresses. false: only where Kubernetes tells pods their zone, from 1.35 on.
+  # Allow the operator to read nodes, which are cluster-scoped. It needs them to spread replicas across zones,
+  # to let consumers fetch in their own zone, and to advertise node port addresses. If false, brokers learn
+  # their zone only where Kubernetes exposes it to pods (1.35 and newer).
   nodes: true
-  # The operator may let brokers ask the API server whose token a client shows (ClusterRole system:auth-delegator). false: brokers
-  # check tokens of ServiceAccounts by the API server's keys, and notice later that one was taken back.
+  # Allow the operator to grant brokers TokenReview access (ClusterRole system:auth-delegator). If false,
+  # brokers verify ServiceAccount tokens with the API server's keys and detect revoked tokens later.
   tokenReviews: true
-  # Kubernetes' roles view, edit and admin include Milena's objects, and what may be done in clusters whose rights are RBAC.
-  # Admission policies keep brokers to the objects of their own cluster.
+  # Aggregate Milena's resources, and the Kafka operations that RBAC authorizes, into the view, edit and admin
+  # roles. Also installs admission policies that restrict brokers to the objects of their own cluster.
   aggregate: true
 
 crds:
-  # false: the custom resource definitions are installed by other means.
-  # They are upgraded with the chart, and stay, with all objects, when it is uninstalled.
-  # Those that another release left behind are taken over.
+  # Install the CRDs. Set to false if you manage them yourself. The CRDs are upgraded with the chart, and are
+  # kept with all custom resources on uninstall. CRDs left behind by another release are adopted.
   install: true
 
-# A FlowSchema and a priority level in the API server, for Leases and elections.
+# A FlowSchema and a priority level in the API server for Lease renewals and elections.
 flowControl:
-  # true or false. null: where the chart makes roles that are in no namespace, too.
+  # true or false. null enables it if the chart also creates cluster-scoped roles.
   enabled: null
-  # Namespaces with KafkaClusters: Leases of all their ServiceAccounts get that level. Empty: watchNamespaces, and without any all.
+  # Namespaces with KafkaClusters. Lease requests from all their ServiceAccounts get the priority level.
+  # Defaults to watchNamespaces, or all namespaces if that is empty.
   namespaces: []
-  # Its part of the API server's seats; Kubernetes' own levels have 245 together.
+  # Concurrency shares of the priority level. Kubernetes' built-in levels total 245.
   shares: 20
 
-# The operator serves external.metrics.k8s.io, so that HorizontalPodAutoscalers follow the lag of consumer groups.
+# Serve external.metrics.k8s.io from the operator, so that HorizontalPodAutoscalers can scale on consumer
+# group lag.
 externalMetrics:
-  # Kubernetes takes one such server: leave this off where KEDA or another adapter is installed.
+  # Kubernetes allows only one external metrics server. Leave this off if KEDA or another adapter is
+  # installed.
   enabled: false
-  # With networkPolicy.enabled: where the API server's requests come from, as `from` of a NetworkPolicy has it, for example
-  # [{ipBlock: {cidr: 10.0.0.0/28}}]. Empty: from anywhere. Whoever lacks the API server's certificate gets nothing either way.
+  # With networkPolicy.enabled: the source of the API server's requests, as in a NetworkPolicy's `from`, for
+  # example [{ipBlock: {cidr: 10.0.0.0/28}}]. Empty allows any source. The API server's client certificate is
+  # required either way.
   apiServers: []
 
-# For the Prometheus operator and Grafana; their definitions must be installed before.
+# Integration with the Prometheus Operator and Grafana. Their CRDs must already be installed.
 monitoring:
-  # Have the metrics of the operator and of all brokers read.
+  # Create PodMonitors that scrape the operator and all brokers.
   podMonitors:
     enabled: false
-    # What your Prometheus selects them by, for example {release: prometheus}.
+    # Labels that your Prometheus selects PodMonitors by, for example {release: prometheus}.
     labels: {}
-  # Metrics name their KafkaCluster in the label `kafka_cluster`, and in `cluster`, too. Set this where `cluster` is to name
-  # the Kubernetes cluster, by an external label or a relabelling of yours.
+  # Metrics carry the KafkaCluster name in both `kafka_cluster` and `cluster`. Set this to true if you use
+  # `cluster` for the Kubernetes cluster, through an external label or relabeling.
   dropClusterLabel: false
-  # Rules for what should wake somebody, and what should not.
+  # Create a PrometheusRule with critical and warning alerts.
   alerts:
     enabled: false
     labels: {}
   dashboard:
     enabled: false
-    # What Grafana's sidecar looks for.
+    # Labels by which Grafana's sidecar discovers the dashboard.
     labels: {grafana_dashboard: "1"}
 
-# Who reaches the pods, where the cluster's network enforces NetworkPolicies: brokers and the operator reach each other, all others
-# have to be named here. The kubelet's probes and kubectl port-forward come from a pod's own node, which needs no rule.
+# Restrict ingress to the pods, if the cluster enforces NetworkPolicies. Brokers and the operator can reach
+# each other, and all other peers must be listed here. Kubelet probes and kubectl port-forward come from the
+# pod's own node and need no rule.
 networkPolicy:
   enabled: false
-  # Namespaces with KafkaClusters. Empty: watchNamespaces, and without any the release's own.
+  # Namespaces with KafkaClusters. Defaults to watchNamespaces, or the release namespace if that is empty.
   namespaces: []
-  # Kafka clients, as `from` of a NetworkPolicy has them. For example all pods of the brokers' namespace, and all of another one:
+  # Kafka clients, as in a NetworkPolicy's `from`. This example allows the brokers' namespace and one other:
   # [{podSelector: {}}, {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
   clients: []
-  # Who reads metrics and looks at the page, in the same way.
+  # Peers that may scrape metrics and open the web console, in the same format.
   monitoring: []

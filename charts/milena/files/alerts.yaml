@@ -1,6 +1,6 @@
-# Alerts for Prometheus, with the rules in the order in which to look at them. The chart has them as a PrometheusRule with
-# `monitoring.alerts.enabled=true`. What the metrics mean: docs/operations.md.
-# `kafka_cluster` names the KafkaCluster. Sums keep `cluster`, whatever it names, for the routes of Alertmanager.
+# Prometheus alerts, in triage order. With `monitoring.alerts.enabled=true`, the chart installs them as a
+# PrometheusRule. docs/operations.md describes the metrics.
+# `kafka_cluster` is the KafkaCluster name. Aggregations also keep `cluster`, for Alertmanager routing.
 groups:
   - name: milena
     rules:
@@ -10,34 +10,34 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} have no leader"
-          description: "Nobody can write to them or read them. kubectl get kafkatopics shows which, and its conditions why."
+          description: "Clients cannot produce to or consume from them. kubectl get kafkatopics shows the topics, and their conditions give the reason."
       - alert: MilenaPossibleLoss
         expr: increase(milena_operator_leader_elections_total{reason=~"PossibleLoss|UncleanElection"}[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "Partitions are led by a replica that may lack acknowledged records"
-          description: "The Events of the KafkaTopics say which: kubectl get events -A | grep -e PossibleLoss -e UncleanElection."
+          description: "KafkaTopic Events list the partitions: kubectl get events -A | grep -e PossibleLoss -e UncleanElection."
       - alert: MilenaOperatorGone
         expr: absent(milena_operator_leader == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No operator works"
-          description: "Brokers go on serving, but nobody replaces one that fails: kubectl -n milena-system get pods."
+          summary: "No Milena operator replica is the leader"
+          description: "Brokers keep serving, but there is no failover if one fails. Check kubectl -n milena-system get pods."
       - alert: MilenaUnderMinIsr
         expr: sum by (cluster, namespace, kafka_cluster) (milena_under_min_isr_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse acks=all: too few replicas are in sync"
-          description: "Bring the brokers back that are away: kubectl get pods -l milena.dev/cluster."
+          summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all writes"
+          description: "Find and recover the brokers that are down: kubectl get pods -l milena.dev/cluster."
       - alert: MilenaUnderReplicated
         expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_under_replicated_partitions) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} lack an in-sync replica"
-          description: "Nobody notices yet. A broker is away, or does not keep up: see milena_replication_lag_records."
+          summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} are under-replicated"
+          description: "Clients are not affected yet. A broker is down or lagging: see milena_replication_lag_records."
       - alert: MilenaRestoring
         expr: >-
           sum by (cluster, namespace, kafka_cluster) (milena_operator_restoring_partitions) > 0
@@ -45,71 +45,71 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions wait for their newest state: etcd was restored from a backup"
-          description: "The condition Restored says which broker is waited for: kubectl get kafkacluster -o yaml."
+          summary: "{{ $value }} partitions are offline while their state is recovered after an etcd restore"
+          description: "The Restored condition shows which broker the operator is waiting for: kubectl get kafkacluster -o yaml."
       - alert: MilenaIsrFlaps
         expr: increase(milena_isr_shrinks_total[15m]) > 100 and increase(milena_isr_expands_total[15m]) > 100
         labels: {severity: warning}
         annotations:
-          summary: "Replicas fall out of sync and come back"
-          description: "A disk or a network that is too slow now and then."
+          summary: "Replicas repeatedly leave and rejoin the ISR"
+          description: "A disk or the network is intermittently too slow."
       - alert: MilenaDiskFull
         expr: milena_full_log_directories > 0
         labels: {severity: critical}
         annotations:
-          summary: "A disk has nothing left but its reserve"
-          description: "The broker has handed its leadership over. Make room: a larger volume, or shorter retention."
+          summary: "A broker's disk is full except for its reserved space"
+          description: "The broker has handed over its leadership. Expand the volume or reduce retention."
       - alert: MilenaBucketFails
         expr: milena_bucket_failing > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A broker's bucket fails or is far behind: disks keep what it lacks"
-          description: "The condition ObjectStorage says why, how far it is behind and when disks are full: kubectl describe kafkacluster."
+          summary: "Uploads to object storage are failing or far behind; records accumulate on disk"
+          description: "The ObjectStorage condition shows the cause, the backlog and when disks will be full: kubectl describe kafkacluster."
       - alert: MilenaBucketFillsDisk
         expr: milena_bucket_disk_full_seconds < 12 * 3600
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "A disk is full in {{ $value | humanizeDuration }} unless the bucket takes records again"
-          description: "The condition ObjectStorage says why it does not. A larger volume buys time."
+          summary: "A disk will be full in {{ $value | humanizeDuration }} unless uploads to object storage resume"
+          description: "The ObjectStorage condition shows why uploads fail. Expanding the volume buys time."
       - alert: MilenaDiskFailed
         expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0
         labels: {severity: critical}
         annotations:
-          summary: "A broker cannot use a part of its data"
-          description: "Its log says what failed, and what to do."
+          summary: "A broker has an offline log directory, or a failed or damaged replica"
+          description: "The broker's log says what failed and what to do."
       - alert: MilenaRecordsSetAside
         expr: milena_set_aside_bytes > 0
         labels: {severity: warning}
         annotations:
-          summary: "A broker has cut what it could not read from the end of a log"
-          description: "It is kept beside the log for a week. The broker's log names the files, and what was wrong."
+          summary: "A broker truncated unreadable data from the end of a log"
+          description: "The data is kept next to the partition's segments for a week. The broker's log lists the files and the cause."
       - alert: MilenaClockAhead
         expr: milena_clock_ahead_seconds > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of a broker's node is far ahead of the API server's"
-          description: "Retention goes by the API server's meanwhile; tokens and certificates do not. Set the node's clock."
+          description: "Retention uses the API server's time for now, but token and certificate checks do not. Fix the node's clock."
       - alert: MilenaListenerRefused
         expr: milena_refused_listeners > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A broker does not serve a listener as its KafkaCluster asks"
-          description: "What was there before stays. The broker's log and the conditions of the KafkaCluster say why."
+          summary: "A broker could not apply a listener configuration"
+          description: "The previous configuration stays in effect. See the broker's log and the KafkaCluster's conditions."
       - alert: MilenaMirrorStopped
         expr: sum by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_stopped_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions of the mirror {{ $labels.mirror }} cannot follow their source"
-          description: "Its conditions say what happened, and what to do: milena mirror describe."
+          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} have stopped mirroring"
+          description: "The mirror's conditions show the cause and what to do: milena mirror describe."
       - alert: MilenaMirrorBehind
         expr: max by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_lag_seconds) > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
-          description: "It is new, its source is away, or it does not keep up. milena mirror describe shows the topics, and why."
+          summary: "Mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
+          description: "The mirror is new, its source is down, or it cannot keep up. milena mirror describe shows the topics and the cause."

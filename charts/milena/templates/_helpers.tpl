@@ -1,4 +1,4 @@
-{{/* Values that came after the first release may be missing: `helm upgrade --reuse-values` takes no new defaults. */}}
+{{/* Values added after the first release may be missing, because `helm upgrade --reuse-values` ignores new defaults. */}}
 
 {{- define "milena.name" -}}
 {{- $chart := .Values.nameOverride | default .Chart.Name -}}
@@ -22,7 +22,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
-{{/* Takes the values of an image and the chart's version. */}}
+{{/* Renders an image reference. Arguments: the image's values and the default tag. */}}
 {{- define "milena.image" -}}
 {{- $image := first . -}}
 {{- if $image.digest -}}
@@ -40,7 +40,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- include "milena.image" (list .Values.broker.image .Chart.AppVersion) -}}
 {{- end -}}
 
-{{/* Where and as whom a pod with the operator's image runs. The image names its user, and OpenShift gives it another. */}}
+{{/* Scheduling and identity of pods that run the operator image. No user is set: the image or OpenShift chooses it. */}}
 {{- define "milena.pod" -}}
 {{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") -}}
 serviceAccountName: {{ include "milena.serviceAccount" . }}
@@ -63,7 +63,7 @@ tolerations:
 {{- end }}
 {{- end -}}
 
-{{/* The container with that image, up to the variables that say which installation it belongs to. */}}
+{{/* Common fields of the operator container. Ends with the `env` entries that identify the installation. */}}
 {{- define "milena.container" -}}
 image: {{ include "milena.operatorImage" . | quote }}
 imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
@@ -80,10 +80,10 @@ env:
 {{- end -}}
 
 {{/*
-Whose the definition in a file is; takes the file's path and the chart's scope. Helm installs over nothing but its release's own.
-  own     this release's, or not there yet
-  other   of another release that is installed
-  left    left behind by an uninstall, or applied by hand: the operator gives it to this release
+Returns who owns the CRD in a file. Arguments: the file path and the chart scope. Helm only overwrites its own release's objects.
+  own     owned by this release, or not installed yet
+  other   owned by another installed release
+  left    left behind by an uninstall, or applied manually; the operator adopts it into this release
 */}}
 {{- define "milena.definitionOwner" -}}
 {{- $release := (last .).Release -}}
@@ -107,7 +107,7 @@ own
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty where the operator is to take definitions over. */}}
+{{/* Non-empty if the operator must adopt existing CRDs. */}}
 {{- define "milena.adoptsDefinitions" -}}
 {{- if .Values.crds.install -}}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" -}}
@@ -116,36 +116,37 @@ own
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty where the chart gives rights beyond namespaces: whoever installs it then may make objects that are in none. */}}
+{{/* Non-empty if the chart grants cluster-wide permissions, which implies that the installer may create cluster-scoped objects. */}}
 {{- define "milena.isClusterWide" -}}
 {{- $rbac := .Values.rbac -}}
 {{- if and $rbac.create (or (not .Values.watchNamespaces) $rbac.nodes $rbac.tokenReviews $rbac.aggregate) }}yes{{ end -}}
 {{- end -}}
 
-{{/* Not empty where the operator serves external.metrics.k8s.io. */}}
+{{/* Non-empty if the operator serves external.metrics.k8s.io. */}}
 {{- define "milena.servesExternalMetrics" -}}
 {{- if dig "enabled" false (.Values.externalMetrics | default dict) }}yes{{ end -}}
 {{- end -}}
 
-{{/* What the operator may do with Secrets of a namespace that has KafkaClusters. */}}
+{{/* The operator's permissions on Secrets in a namespace that has KafkaClusters. */}}
 {{- define "milena.secretRules" -}}
-# What clients are served and log in with: certificates and keys, the Secrets that spec.listeners and KafkaMirrors name, and those of
-# KafkaUsers. The operator asks for each by its name, and watches those that it has made.
+# Listener certificates and keys, user credentials, and the Secrets that spec.listeners, KafkaMirrors and
+# KafkaUsers reference. The operator reads each by name and watches those that it created.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch, delete]
 {{- end -}}
 
-{{/* What it takes to make objects again that went with their definitions, beyond what brokers may do. */}}
+{{/* Permissions, beyond the brokers', to re-create resources that were deleted with their CRDs. */}}
 {{- define "milena.restoreRules" -}}
 - apiGroups: [milena.dev]
   resources: [kafkaclusters]
   verbs: [create]
 {{- end -}}
 
-{{/* What else it may do in a namespace that it watches. */}}
+{{/* The operator's other permissions in a watched namespace. */}}
 {{- define "milena.rules" -}}
-# What users write. The operator's are the status, and the end of requests in annotations.
+# User-owned resources. The operator writes their status and removes completed requests from their
+# annotations.
 - apiGroups: [milena.dev]
   resources: [kafkaclusters, kafkatopics, kafkausers, kafkamirrors]
   verbs: [get, list, watch]
@@ -158,37 +159,37 @@ own
 - apiGroups: [milena.dev]
   resources: [kafkaschemas/status]
   verbs: [patch]
-# Annotations that declare a restored backup of etcd, or ask for new disks, go once that is dealt with. Brokers, whose role
-# the operator writes, keep there what Kafka's clients set for them.
+# The operator removes the annotations for etcd restores and disk replacement when they are done. Brokers,
+# whose Role the operator creates, store dynamic broker configs here.
 - apiGroups: [milena.dev]
   resources: [kafkaclusters]
   verbs: [patch]
 - apiGroups: [milena.dev]
   resources: [kafkapartitions]
   verbs: [get, list, watch, create, update, patch, delete]
-# The operator takes requests out of a connector's annotations once they are carried out.
+# The operator removes completed requests from a connector's annotations.
 - apiGroups: [milena.dev]
   resources: [kafkaconnects, kafkaconnectors]
   verbs: [get, list, watch]
 - apiGroups: [milena.dev]
   resources: [kafkaconnects/status, kafkaconnectors/status, kafkaconnectors]
   verbs: [patch]
-# The REST interface of Kafka Connect asks for no login: a policy keeps others from it.
+# Kafka Connect's REST API is unauthenticated, so a NetworkPolicy protects it.
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, create, patch]
-# What a KafkaCluster is made of.
+# The objects that make up a KafkaCluster.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [services, configmaps, serviceaccounts]
   verbs: [get, list, watch, create, patch, delete]
-# Clients from outside the cluster are led to the brokers' pods.
+# Routes external clients to the broker pods.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [get, list, watch, create, patch, delete]
-# OpenShift asks for this, too, where addresses are those of pods.
+# OpenShift also requires this for endpoints with pod addresses.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
   verbs: [create]
@@ -198,25 +199,25 @@ own
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [roles, rolebindings]
   verbs: [get, list, watch, create, patch, delete]
-# Volumes grow with spec.storage.size, and go with the pod where a broker is to begin anew on empty disks.
+# Volumes are expanded with spec.storage.size, and deleted with the pod when a broker's disks are replaced.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, patch, delete]
-# Which brokers are alive; and Services lead to pods by a label, which is taken off one that goes.
+# Broker liveness. Services also select pods by a label, which the operator removes from terminating pods.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch, patch]
-# Why a pod or a claim is refused, by a quota or by admission, stands in Events alone.
+# Only Events show why a quota or admission rejected a pod or a claim.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-# Nobody may grant what he does not hold: these are for the brokers' role.
+# The operator grants these to the brokers' Role, and RBAC only lets it grant permissions that it holds.
 - apiGroups: [milena.dev]
   resources: [kafkatopics, kafkausers]
   verbs: [create, patch, delete]

@@ -2,7 +2,7 @@
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- if eq (include "milena.definitionOwner" (list $path $)) "own" }}
 ---
-{{/* As text: a pass through a YAML library would turn large numbers into floating point. */}}
+{{/* Edited as text, because a round trip through a YAML library would turn large numbers into floating point. */}}
 {{- $kept := `metadata:
   annotations:
     helm.sh/resource-policy: keep

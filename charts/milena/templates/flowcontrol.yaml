@@ -2,7 +2,8 @@
 {{- if kindIs "bool" $values.enabled | ternary $values.enabled (include "milena.isClusterWide" .) }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
 {{- $namespaces := $values.namespaces | default .Values.watchNamespaces }}
-# Seats of their own in the API server: renewals and elections do not queue behind the lists of other workloads.
+# A dedicated priority level, so that Lease renewals and elections do not queue behind other workloads' list
+# requests.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 metadata:
@@ -36,7 +37,8 @@ spec:
     resourceRules:
     - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: ["*"], namespaces: ["*"], clusterScope: true}
     - {apiGroups: [milena.dev], resources: [kafkapartitions], verbs: ["*"], namespaces: ["*"], clusterScope: true}
-  # Brokers. Their accounts are called after their clusters, and a subject is one name or all of a namespace.
+  # Brokers. Their ServiceAccounts are named after their clusters, and a subject can only match one name or a
+  # whole namespace.
   - subjects:
     {{- range $namespaces }}
     - kind: ServiceAccount

@@ -16,13 +16,13 @@ spec:
     matchLabels:
       {{- include "milena.selector" $ | nindent 6 }}
   podMetricsEndpoints:
-  # The operator says of which namespace and KafkaCluster its figures are.
+  # The operator labels its metrics with the namespace and KafkaCluster that they describe.
   - port: http
     path: /metrics
     honorLabels: true
     {{- if $.Values.monitoring.dropClusterLabel }}
     metricRelabelings:
-    # Empties `cluster` where the operator has set it, which is beside `kafka_cluster`.
+    # Clears `cluster` on series where the operator set it, which are those with `kafka_cluster`.
     - {sourceLabels: [kafka_cluster], regex: ".+()", targetLabel: cluster, replacement: "$1"}
     {{- end }}
 ---
@@ -78,7 +78,7 @@ spec:
 {{- with .Values.monitoring.dashboard }}
 {{- if .enabled }}
 ---
-# Grafana's sidecar finds it by the label.
+# Grafana's sidecar discovers the dashboard by its label.
 apiVersion: v1
 kind: ConfigMap
 metadata:

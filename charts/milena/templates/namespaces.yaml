@@ -1,7 +1,8 @@
 {{- $beyond := or (not .Values.watchNamespaces) .Values.rbac.nodes .Values.rbac.tokenReviews .Values.rbac.aggregate }}
 {{- if and .Values.rbac.create $beyond }}
 {{- $name := printf "%s-%s-namespaces" .Release.Namespace (include "milena.name" .) }}
-# spec.namespaces of a KafkaCluster selects namespaces by their labels. They are read only once a topic or user needs that.
+# A KafkaCluster's spec.namespaces selects namespaces by label. The operator reads namespaces only once a
+# topic or user requires it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -33,7 +33,8 @@ spec:
   podSelector: {{ $brokers }}
   policyTypes: [Ingress]
   ingress:
-  # They speak at port 9091, with brokers of the first release at 9092, and pages ask other brokers, too.
+  # Brokers and the operator use port 9091, or 9092 with brokers of the first release. The web console also
+  # queries other brokers.
   - from:
     - podSelector: {{ $brokers }}
     - namespaceSelector:
@@ -49,7 +50,7 @@ spec:
     - {port: 9092, endPort: 9403}
     - {port: 9405, endPort: 65535}
   {{- with $.Values.networkPolicy.clients }}
-  # At whatever ports spec.listeners has: they are never those two.
+  # All possible listener ports. Ports 9091 and 9404 are reserved.
   - from:
     {{- toYaml . | nindent 4 }}
     ports:

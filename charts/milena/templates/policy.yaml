@@ -1,7 +1,8 @@
 {{- $api := .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy" }}
 {{- if and .Values.rbac.create .Values.rbac.aggregate $api }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
-# What RBAC cannot say of brokers. It grants by kind and name, and which cluster a topic belongs to stands in its spec.
+# Restricts brokers to their own cluster's objects. RBAC cannot, because it matches on kind and name, and the
+# cluster is in the spec.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -9,7 +10,7 @@ metadata:
   labels:
     {{- include "milena.labels" . | nindent 4 }}
 spec:
-  # Brokers serve on where this cannot be judged.
+  # Brokers keep working if the policy cannot be evaluated.
   failurePolicy: Ignore
   paramKind: {apiVersion: milena.dev/v1alpha1, kind: KafkaCluster}
   matchConstraints:
@@ -30,15 +31,15 @@ spec:
       (object == null ? [] : [object.spec.cluster]) + (oldObject == null ? [] : [oldObject.spec.cluster])
   validations:
   - expression: "!variables.isBroker || variables.clusters.all(cluster, cluster == params.metadata.name)"
-    messageExpression: "'brokers of ' + params.metadata.name + ' may change what belongs to their own cluster alone'"
-  # With spec.source a broker could have the operator hand it any Secret of the namespace.
+    messageExpression: "'brokers of ' + params.metadata.name + ' may only change objects of their own cluster'"
+  # By changing spec.source, a broker could make the operator send it any Secret in the namespace.
   - expression: >-
       !variables.isBroker || request.resource.resource != 'kafkamirrors' || object != null && oldObject != null
       && object.spec.all(field, field == 'serving' || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
       && oldObject.spec.all(field, field == 'serving' || field in object.spec)
     message: brokers may change spec.serving of a KafkaMirror, and nothing else
 ---
-# In every namespace, for each KafkaCluster there.
+# Applies in every namespace, once per KafkaCluster.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -50,7 +51,7 @@ spec:
   validationActions: [Deny]
   paramRef: {selector: {}, parameterNotFoundAction: Allow}
 ---
-# Of their own KafkaCluster brokers change what Kafka's tools do: settings and quotas.
+# In their own KafkaCluster, brokers may only change what Kafka's tools change: configs and quotas.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -77,7 +78,7 @@ spec:
       object.spec.all(field, field in variables.settings
         || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
       && oldObject.spec.all(field, field in variables.settings || field in object.spec)
-    message: brokers may change settings and quotas of their KafkaCluster, and nothing else
+    message: brokers may change configs and quotas of their KafkaCluster, and nothing else
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -26,7 +26,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Rele
 subjects:
 {{ $subject }}
 ---
-# Secrets are read where there are KafkaClusters alone: the operator binds itself to this role in their namespaces.
+# The operator reads Secrets only in namespaces with KafkaClusters, where it binds itself to this role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -38,7 +38,7 @@ rules:
 {{- end }}
 {{- if .Values.rbac.nodes }}
 ---
-# Zones of nodes, for spreading replicas and for telling which zone a client is in: nodes are in no namespace.
+# Node zones, for spreading replicas and finding a client's zone. Nodes are cluster-scoped.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -49,11 +49,11 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch]
-# A broker that shares its node leaves for a free one, unless its volumes are bound to where it is.
+# A broker that shares a node moves to a free one, unless its volumes are bound to the current node.
 - apiGroups: [""]
   resources: [persistentvolumes]
   verbs: [get]
-# Whether volumes of a class can grow.
+# Checks whether a storage class allows volume expansion.
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
@@ -71,7 +71,8 @@ subjects:
 {{- $adopts := include "milena.adoptsDefinitions" . }}
 {{- if or (include "milena.isClusterWide" .) $adopts }}
 ---
-# Objects that went with their definitions are nobody's wish to delete them: the operator makes them again once those are back.
+# Detects deleted CRDs. Resources that vanish with their CRD were not deleted on purpose, so the operator
+# re-creates them when the CRD returns.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -85,7 +86,7 @@ rules:
     [kafkaclusters.milena.dev, kafkamirrors.milena.dev, kafkapartitions.milena.dev, kafkaschemas.milena.dev,
      kafkatopics.milena.dev, kafkausers.milena.dev, kafkaconnects.milena.dev, kafkaconnectors.milena.dev]
   {{- if $adopts }}
-  # Until the next upgrade: it takes over those that another release left behind.
+  # Until the next upgrade, the operator may patch CRDs to adopt those that another release left behind.
   verbs: [get, patch]
   {{- else }}
   verbs: [get]
@@ -106,8 +107,8 @@ subjects:
 {{- end }}
 {{- if .Values.rbac.tokenReviews }}
 ---
-# Brokers whose clients are ServiceAccounts have the API server check their tokens. That right is for all namespaces or none: the
-# operator binds them to Kubernetes' own role for it, and may bind nobody to any other.
+# Brokers validate ServiceAccount tokens with TokenReviews, a permission that can only be granted
+# cluster-wide. The operator binds them to Kubernetes' built-in role for it, and cannot bind any other role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -119,8 +120,8 @@ rules:
   resources: [clusterroles]
   resourceNames: ["system:auth-delegator"]
   verbs: [bind]
-# Whoever may bind one role can change no binding to another. That does not hold for deleting: a binding that is done with stays, and
-# binds nobody.
+# `bind` restricts which bindings can be changed, but not which can be deleted. The operator therefore has no
+# delete permission, and leaves an unused binding in place without subjects.
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterrolebindings]
   verbs: [get, list, create, patch]
@@ -164,7 +165,7 @@ subjects:
 {{ $subject }}
 {{- end }}
 ---
-# The Lease by which one of several replicas is chosen.
+# The Lease for leader election among the operator's replicas.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

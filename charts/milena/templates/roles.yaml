@@ -1,8 +1,8 @@
 {{- if and .Values.rbac.create .Values.rbac.aggregate }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
-# What people may do, by way of Kubernetes' own roles. Topics, groups, transactionalids and clusters of kafka.milena.dev are
-# no objects: brokers ask for these rights where spec.authorization is set, with Kafka's operations as verbs and Kafka's
-# names as resourceNames.
+# User permissions, aggregated into Kubernetes' built-in roles. The topics, groups, transactionalids and
+# clusters of kafka.milena.dev are virtual resources. If spec.authorization is set, brokers check these
+# permissions, with Kafka operations as verbs and Kafka names as resourceNames.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -19,7 +19,7 @@ rules:
 - apiGroups: [milena.dev]
   resources: [kafkaconnects, kafkaconnects/scale, kafkaconnectors]
   verbs: [get, list, watch]
-# That there is a topic, and its settings; records are not for everybody who may look.
+# Viewers can see topics and their configs, but cannot read records.
 - apiGroups: [kafka.milena.dev]
   resources: [topics, groups, clusters]
   verbs: [describe, describeconfigs]

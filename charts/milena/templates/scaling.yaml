@@ -4,7 +4,7 @@
 {{- $subject := printf "- {kind: ServiceAccount, name: %s, namespace: %s}" (include "milena.serviceAccount" .) .Release.Namespace }}
 {{- $leadsTo := dig "spec" "service" dict (lookup "apiregistration.k8s.io/v1" "APIService" "" "v1beta1.external.metrics.k8s.io") }}
 {{- if and $leadsTo (ne (printf "%v/%v" $leadsTo.namespace $leadsTo.name) (printf "%s/%s" .Release.Namespace $name)) }}
-{{- fail (printf "externalMetrics.enabled: Kubernetes takes one server of external metrics, and has %v/%v. If that is KEDA, use its scaler for Kafka" $leadsTo.namespace $leadsTo.name) }}
+{{- fail (printf "externalMetrics.enabled: Kubernetes allows only one external metrics server, and %v/%v is already registered. If that is KEDA, use its Kafka scaler" $leadsTo.namespace $leadsTo.name) }}
 {{- end }}
 # The operator fills in caBundle.
 apiVersion: apiregistration.k8s.io/v1
@@ -33,7 +33,7 @@ spec:
   ports:
   - {name: https, port: 443, targetPort: scaling}
 ---
-# The operator keeps an authority for certificates here. It is made empty, so that each rendering of the chart is the same.
+# The operator stores its CA here. The Secret is created empty so that the chart renders deterministically.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -61,7 +61,7 @@ spec:
     {{- with .Values.externalMetrics.apiServers }}
     from:
     {{- toYaml . | nindent 4 }}
-    # Replicas that wait ask the one that works.
+    # Standby replicas forward requests to the leader.
     - podSelector:
         matchLabels:
           {{- include "milena.selector" $ | nindent 10 }}
@@ -93,7 +93,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
 {{ $subject }}
 ---
-# By which certificate the API server is known.
+# Lets the operator read the CA that authenticates the API server.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
@@ -116,7 +116,7 @@ rules:
   resources: [apiservices]
   resourceNames: [v1beta1.external.metrics.k8s.io]
   verbs: [get, patch]
-# Whether who asks may read a metric.
+# Checks whether the caller may read a metric.
 - apiGroups: [authorization.k8s.io]
   resources: [subjectaccessreviews]
   verbs: [create]
@@ -131,7 +131,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $wide
 subjects:
 {{ $subject }}
 ---
-# For autoscalers, and for people who look at what those see.
+# Read access to the metrics, for autoscalers and for users who inspect them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,11 +1,12 @@
-# `helm test`: Milena's kinds are served, the operator may list them, and one of its replicas works.
+# `helm test`: checks that Milena's CRDs are served, that the operator may list them, and that a replica is
+# the leader.
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "milena.name" . }}-test
   namespace: {{ .Release.Namespace }}
   labels:
-    {{- /* Not the operator's: its Deployment and its disruption budget select by those. A mesh's sidecar would never end. */}}
+    {{- /* Avoids the operator's labels, which its Deployment and PodDisruptionBudget select. A mesh sidecar would never exit. */}}
     {{- $own := dict "app.kubernetes.io/name" "milena-test" "sidecar.istio.io/inject" "false" }}
     {{- merge $own (include "milena.labels" . | fromYaml) (.Values.operator.podLabels | default dict) | toYaml | nindent 4 }}
   annotations:

@@ -112,7 +112,7 @@ pub struct Synonym {
     pub unit: i64,
 }
 
-/// An invalid config key or value. The message names the value and what is allowed.
+/// An invalid config key or value. The message names the value and the allowed values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     /// The key is unknown.
@@ -132,7 +132,7 @@ pub enum SettingError {
         name: &'static str,
         /// The given value, truncated if it is very long.
         value: String,
-        /// What is wrong with it, and what is allowed.
+        /// The problem and the allowed values.
         why: String,
     },
     /// The config cannot be updated dynamically, or not per broker.
@@ -178,7 +178,7 @@ impl Setting {
     /// Validates `value` for this config.
     ///
     /// # Errors
-    /// [`SettingError::Value`] says what is wrong and what is allowed.
+    /// [`SettingError::Value`] describes the problem and the allowed values.
     pub fn check(&self, value: &str) -> Result<(), SettingError> {
         let wrong = |why: String| SettingError::Value { name: self.name, value: shown(value), why };
         if value.len() > MAX_VALUE {

@@ -31,7 +31,7 @@ spec:
       (object == null ? [] : [object.spec.cluster]) + (oldObject == null ? [] : [oldObject.spec.cluster])
   validations:
   - expression: "!variables.isBroker || variables.clusters.all(cluster, cluster == params.metadata.name)"
-    messageExpression: "'brokers of ' + params.metadata.name + ' may only change objects of their own cluster'"
+    messageExpression: "'brokers of ' + params.metadata.name + ' may change only objects of their own cluster'"
   # By changing spec.source, a broker could make the operator send it any Secret in the namespace.
   - expression: >-
       !variables.isBroker || request.resource.resource != 'kafkamirrors' || object != null && oldObject != null

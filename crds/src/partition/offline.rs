@@ -121,7 +121,7 @@ mod tests {
         assert_eq!("".parse(), Ok(Offline::default()));
         assert_eq!(Offline::default().to_string(), "");
         for wrong in ["x", "/", ";", "00000000-0000-0000-0000-000000000001/", "**"] {
-            assert!(wrong.parse::<Offline>().is_err(), "{parse_error}");
+            assert!(wrong.parse::<Offline>().is_err(), "{wrong}");
         }
     }
 

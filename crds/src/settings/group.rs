@@ -26,7 +26,7 @@ pub fn group_setting(name: &str) -> Option<&'static Setting> {
 /// Validates a group id, which can be any non-empty string up to the maximum length.
 ///
 /// # Errors
-/// [`SettingError::Conflict`] with what is wrong.
+/// [`SettingError::Conflict`] if it is empty or too long.
 pub fn check_group_id(group: &str) -> Result<(), SettingError> {
     let wrong = match group.len() {
         0 => "Default group resources are not allowed.".to_owned(),

@@ -139,7 +139,7 @@ impl SettingType {
         }
     }
 
-    /// Validates `value`. The error says what is wrong and what is allowed.
+    /// Validates `value`. The error describes the problem and the allowed values.
     pub(super) fn check(&self, value: &str) -> Result<(), String> {
         let allowed = || format!("allowed: {}", self.allowed());
         let no_number = || format!("Not a number of type {}; {}", self.type_name(), allowed());

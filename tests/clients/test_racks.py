@@ -114,5 +114,5 @@ def test_a_consumer_without_settings_reads_in_the_zone_of_its_address(start_brok
 
 def test_a_range_that_is_none_is_refused(start_broker, tmp_path):
     (tmp_path / "cluster.yaml").write_text(CLUSTER % "10.0.0.0-10.0.0.9")
-    with pytest.raises(RuntimeError, match='spec.zones.ranges: a: "10.0.0.0-10.0.0.9" is no range of addresses'):
+    with pytest.raises(RuntimeError, match='spec.zones.ranges: a: "10.0.0.0-10.0.0.9" is not a valid CIDR'):
         start_broker(arguments=["--apply", str(tmp_path / "cluster.yaml")])

@@ -201,7 +201,7 @@ fn what_cannot_change_while_brokers_run_says_where_it_does() {
         ("0", "log.cleaner.threads", "x", "Not a number of type INT"),
         ("0", "log.cleaner.thread", "1", "did you mean log.cleaner.threads?"),
         ("7", "log.cleaner.threads", "1", "Send the request to broker '7'"),
-        ("0", "listeners", "PLAINTEXT://:1", "addresses are given by --listen"),
+        ("0", "listeners", "PLAINTEXT://:1", "addresses are set with --listen"),
     ] {
         let (code, message) = alter(&mut client, BROKER, name, &[(setting, SET, value)]);
         assert_eq!((code, message.contains(says)), (invalid, true), "{setting}: {code} {message}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::deleted::ForGood;
+use milena_crds::deleted::PermanentDeletions;
 use milena_crds::partition::{Generation, Offline};
 
 /// Whether a broker appears to be running. This guides elections, but safety never depends on it.
@@ -44,7 +44,7 @@ pub struct Broker {
     /// Whether the broker understands `mirror=` in partition states and reports on mirrors.
     pub follows_mirrors: bool,
     /// Deleted topics that the broker asks to delete permanently.
-    pub deleted_for_good: ForGood,
+    pub deleted_for_good: PermanentDeletions,
 }
 
 /// A broker's rack and node. Replicas in the same rack, and especially on the same node, can fail together.

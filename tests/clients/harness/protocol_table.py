@@ -116,13 +116,13 @@ def refusal(client, scope, name, setting):
     resource = {"ResourceType": RESOURCE_TYPES[scope], "ResourceName": name, "Configs": [change]}
     (result,) = client.call("IncrementalAlterConfigs", 1, Resources=[resource], ValidateOnly=True)["Responses"]
     unknown = re.match(rf"Unknown {scope} config name: {re.escape(setting)}(: (.*))?", result["ErrorMessage"] or "")
-    return unknown and (unknown[2] or "").removesuffix("; leave it out")
+    return unknown and (unknown[2] or "").removesuffix("; remove this config")
 
 
 def without_effect():
     """Names from the page that the table of settings is written to."""
     page = (REPOSITORY / "docs/settings.md").read_text()
-    section = page.partition("\n## Taken and without effect")[2].partition("\n## ")[0]
+    section = page.partition("\n## Accepted but ignored")[2].partition("\n## ")[0]
     return {name for row in section.splitlines() for name in re.findall("`(.*?)`", row.rpartition(" | ")[2])}
 
 
@@ -146,7 +146,7 @@ def settings(client, theirs, topic):
         counts.append([f"{scope}s", len(states), *map(states.count, ["works", "idle", "refused"])])
     return (
         "\n## Settings\n\n[Settings](settings.md) describes each one that works, and says why others are "
-        "[without effect](settings.md#taken-and-without-effect).\n\n"
+        "[without effect](settings.md#accepted-but-ignored).\n\n"
         + table(["of", "Kafka has", "work", "are taken without effect", "are refused"], counts)
         + "\nThese have other defaults:\n\n"
         + table(["setting", "Kafka", "Milena"], other_defaults)

@@ -51,9 +51,9 @@ fn invalid_assignment_is_reported_until_corrected() {
     let mut world = World::new(3);
     create(&mut world, 1, 2, "");
     for (wrong, why) in [
-        ("", "not partitions with replicas"),
-        ("all of it", "not partitions with replicas"),
-        ("0=0,0", "not partitions with replicas"),
+        ("", "expected a replica assignment"),
+        ("all of it", "expected a replica assignment"),
+        ("0=0,0", "expected a replica assignment"),
         ("0=0,9", "broker 9"),
         ("0=0", "replicas is 2"),
         ("0=0,1;1=0,1", "partition 1"),

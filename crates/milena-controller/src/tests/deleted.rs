@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::{
     KafkaTopicSpec,
-    deleted::{DeletedTopic, ForGood},
+    deleted::{DeletedTopic, PermanentDeletions},
     names,
 };
 use uuid::Uuid;
@@ -208,7 +208,7 @@ fn soft_deleted_topic_is_removed_on_expiry_or_request() {
 /// Makes a broker report that it deleted the KafkaTopic with this `uid` on behalf of a Kafka client.
 fn deletes_for_a_client(world: &mut World, topic: Uuid, uid: Uuid) {
     let broker = world.brokers[&1].clone();
-    world.set_broker(1, Broker { deleted_for_good: ForGood([(topic, uid)].into()), ..broker });
+    world.set_broker(1, Broker { deleted_for_good: PermanentDeletions([(topic, uid)].into()), ..broker });
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn failed_election_request_is_reported() {
     for (text, says) in [
         ("preferred:0", "out of sync or down"),
         ("unclean:7", "partition does not exist"),
-        ("clean:0", "'clean:0' is no election"),
+        ("clean:0", "invalid election 'clean:0'"),
     ] {
         world.notes.clear();
         annotate(&mut world, text);

@@ -1,32 +1,33 @@
-//! What the command line, or the operator by the environment, says of object storage.
+//! The object storage flags. In Kubernetes the operator sets them through environment variables.
 
 use std::path::PathBuf;
 
 use milena_archive::bucket::{Location, Options};
 
-/// A cluster's bucket, and the one that it begins from.
+/// The cluster's bucket, and the bucket that it is restored or copied from.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Object storage")]
 pub struct ObjectStorageArgs {
-    /// Where topics with remote.storage.enable keep closed segments, and the cluster its catalog: s3://bucket/prefix,
-    /// gs://…, az://… or file:///folder. Credentials come from the environment, as for the cloud's own tools.
+    /// Bucket for restore points and for the closed segments of topics with remote.storage.enable:
+    /// s3://bucket/prefix, gs://…, az://… or file:///folder. Credentials come from the provider's standard
+    /// environment variables.
     #[arg(long, env = "MILENA_OBJECT_STORAGE", value_name = "URL")]
     pub object_storage: Option<Location>,
 
-    /// The server, where it is not the cloud's own, such as http://localhost:9000.
+    /// Endpoint URL, if it is not the provider's default, such as http://localhost:9000.
     #[arg(long, env = "MILENA_OBJECT_STORAGE_ENDPOINT", value_name = "URL", requires = "object_storage")]
     pub object_storage_endpoint: Option<String>,
 
-    /// The region of an S3 bucket.
+    /// Region of an S3 bucket.
     #[arg(long, env = "MILENA_OBJECT_STORAGE_REGION", value_name = "NAME", requires = "object_storage")]
     pub object_storage_region: Option<String>,
 
-    /// A folder with credentials, a file for each variable, and perhaps the server's ca.crt.
+    /// Directory with credentials: one file per environment variable, and optionally the server's ca.crt.
     #[arg(long, env = "MILENA_OBJECT_STORAGE_CREDENTIALS", value_name = "DIR", requires = "object_storage")]
     pub object_storage_credentials: Option<PathBuf>,
 
-    /// A new cluster begins with the topics, settings, rights, offsets and records in another cluster's --object-storage,
-    /// which it only reads.
+    /// Restore a new cluster's topics, configs, ACLs, offsets and records from another cluster's
+    /// --object-storage, which is only read.
     #[arg(
         long,
         env = "MILENA_RESTORE_FROM",
@@ -36,7 +37,8 @@ pub struct ObjectStorageArgs {
     )]
     pub restore_from: Option<Location>,
 
-    /// The same for a cluster that is thrown away: milena backup delete removes what it wrote.
+    /// Like --restore-from, but for a disposable copy. milena backup delete removes the objects that the copy
+    /// wrote.
     #[arg(long, env = "MILENA_COPY_OF", value_name = "URL", group = "origin", requires = "object_storage")]
     pub copy_of: Option<Location>,
 
@@ -44,11 +46,11 @@ pub struct ObjectStorageArgs {
     #[arg(long = "restore-point", alias = "moment", env = "MILENA_MOMENT", value_name = "TIME", requires = "origin", value_parser = milena_admin::typed::time)]
     pub moment: Option<i64>,
 
-    /// Only these of its topics, separated by commas; * stands for anything.
+    /// Restore only these topics, separated by commas; * is a wildcard.
     #[arg(long, env = "MILENA_TOPICS", value_name = "NAMES", requires = "origin", value_delimiter = ',')]
     pub topics: Vec<String>,
 
-    /// But not these.
+    /// Do not restore these topics, separated by commas; * is a wildcard.
     #[arg(
         long,
         env = "MILENA_EXCLUDE_TOPICS",
@@ -60,7 +62,7 @@ pub struct ObjectStorageArgs {
 }
 
 impl ObjectStorageArgs {
-    /// What the cluster is restored from, or is a copy of.
+    /// Returns the URL that the cluster is restored or copied from.
     pub(super) fn origin(&self) -> Option<&Location> {
         self.restore_from.as_ref().or(self.copy_of.as_ref())
     }

@@ -36,7 +36,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The level of [`OBJECT_STORAGE`] from which a broker takes part in cuts.
 const CUTS_LEVEL: i16 = 2;
 
-/// Takes and expires restore points whenever it is this broker's turn.
+/// Takes and expires restore points while this broker has the lowest ID among the live brokers.
 pub(super) async fn keep(storage: &Storage, broker: &Services) {
     let node = &broker.node;
     let (mut last, mut failing_since) = (None::<(Instant, Catalog)>, None::<Instant>);

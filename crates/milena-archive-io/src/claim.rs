@@ -1,5 +1,5 @@
-//! A prefix is one cluster's. A broker finds out whether it is its own before it writes anything else there, and keeps a copy
-//! of the claim on its disk, so that it can start while the bucket is away.
+//! Claims the prefix for this cluster. A broker verifies the claim before it writes anything else to the
+//! bucket, and caches the claim on disk, so that it can start while the bucket is unavailable.
 
 use std::{
     path::PathBuf,
@@ -32,11 +32,11 @@ use super::{
     tokens::{self, COPY_DELAY, RENEW_INTERVAL},
 };
 
-/// In the first log directory: the URL and the claim.
+/// Name of the file in the first log directory that caches the URL and the claim.
 const FILE: &str = "object-storage";
-/// In bytes; a claim names every topic that its cluster began with.
+/// Maximum size of the file, in bytes. A claim lists every restored topic.
 const MAX_FILE: u64 = 256 << 20;
-/// The claim is read again so often, which also shows whether the bucket answers.
+/// Interval between reads of the claim, which also serve as a health check of the bucket.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Delays between attempts to write the claim. Brokers of one cluster race each other for it.
 const RACE_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
@@ -61,7 +61,7 @@ fn file(node: &Node) -> Option<PathBuf> {
     Some(node.dirs.in_service().next()?.path().join(FILE))
 }
 
-/// The claim to that prefix as this broker read it last.
+/// Returns the cached claim if it is for this prefix.
 pub(super) fn remembered(node: &Node, url: &Location) -> Option<Claim> {
     let (of, claim) = read_file(node)?;
     (of == url.to_string()).then_some(claim)
@@ -79,7 +79,7 @@ fn read_file(node: &Node) -> Option<(String, Claim)> {
 fn remember(node: &Node, url: &Location, claim: &Claim) {
     let (Some(file), Ok(bytes)) = (file(node), serde_json::to_vec(&(url.to_string(), claim))) else { return };
     if let Err(error) = block_in_place(|| private_file::replace(&file, &bytes)) {
-        warn!(file = %file.display(), %error, "the next start has to read the claim from the bucket");
+        warn!(file = %file.display(), %error, "failed to cache the bucket claim; the next start must read it from the bucket");
     }
 }
 
@@ -88,14 +88,14 @@ pub(super) fn has_had_bucket(node: &Node) -> bool {
     node.dirs.in_service().any(|dir| dir.path().join(FILE).exists())
 }
 
-/// Whether any partition lies in the log directories.
+/// Returns whether the log directories contain any partition.
 pub(super) fn has_logs(node: &Node) -> bool {
     let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
-    // Without Kubernetes the objects lie in a folder that is named like a partition.
+    // In standalone mode, the metadata is in a directory that is named like a partition.
     names.any(|name| name.topic() != "__cluster_metadata")
 }
 
-/// Reads the claim to the prefix, which it writes where there is none, and takes it if it is this cluster's.
+/// Reads the claim to the prefix, or writes it if there is none, and adopts it if it belongs to this cluster.
 pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
     let (bucket, url) = (&storage.ungated, storage.ungated.location());
     let cluster_id = node.control.image().borrow().cluster_id.to_string();
@@ -120,7 +120,7 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
                 if known.is_none() {
                     check_prefix(bucket, node).await?;
                 }
-                // A restore that finds the claim changed is done once more.
+                // Do not update the claim during a restore, which would then have to run again.
                 let may_wait = claim.is_restoring() && claim.belongs_to(&own);
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
@@ -180,21 +180,22 @@ async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
     )))
 }
 
-/// Refuses the claim of another cluster, and says what to do.
+/// Rejects the claim of another cluster, with instructions for the user.
 fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), BucketError> {
     let url = storage.ungated.location();
     if claim.has_same_names(own) {
         return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_objects(claim, url));
     }
     Err(BucketError::Denied(format!(
-        "{url} belongs to the cluster {} {}: give this one another prefix. To begin with that cluster's records, name \
-         {url} in restoreFrom (--restore-from). If this one has that cluster's volumes, and that one runs no more, keep \
-         the prefix and delete {url}/cluster.json",
+        "{url} belongs to the cluster {} {}: use another prefix for this cluster. To restore that cluster's records, set \
+                 restoreFrom (--restore-from) to {url}. If this cluster has that cluster's volumes and that cluster no longer \
+                 runs, keep the prefix and delete {url}/cluster.json",
         claim.name, claim.cluster_id
     ).replace("  ", " ")))
 }
 
-/// What a new cluster begins with. One that has served clients begins with nothing, whatever it is told now.
+/// Plans the restore of a new cluster. A cluster that has served clients is never restored, whatever its
+/// flags say.
 async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginning>, BucketError> {
     let args = &storage.args;
     let me = Member { broker: node.id, generation: generation(&node.dirs) };
@@ -222,13 +223,14 @@ async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginni
     Ok(Some(beginning))
 }
 
-/// Whether a topic counts on this broker's disk. While that has no logs, the topic's partitions were made only now: from a
-/// KafkaTopic that a deleted cluster of the same name has left.
+/// Returns whether a topic's ISRs name this broker's current disk. If that disk has no logs, the partitions
+/// were only just created, from a KafkaTopic left by a deleted cluster of the same name.
 fn was_placed_on(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
 
-/// Lets writes pass if the claim is this cluster's, the server obeys conditions, and no copy of the cluster has taken the prefix.
+/// Allows writes if the claim is this cluster's, the server enforces preconditions, and no copy of the
+/// cluster has taken the prefix.
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = settle(storage, node).await?;
@@ -251,7 +253,7 @@ pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), Buck
     verdict
 }
 
-/// Lets writes pass for as long as the prefix is this cluster's.
+/// Allows writes for as long as this cluster owns the prefix.
 pub(super) async fn keep(storage: &Storage, node: &Node) {
     let mut changes = storage.claimant.as_ref().map(|claimant| claimant.changes());
     loop {

@@ -1,5 +1,7 @@
-//! A cluster in Kubernetes as it claims a prefix. A restored backup of it has its id, and in another Kubernetes cluster its
-//! namespace and name, too. Its leader epochs are far ahead, so that one write of a manifest would fence the original for good.
+//! The identity with which a cluster in Kubernetes claims a prefix.
+//!
+//! A restored backup has the same cluster ID and, in another Kubernetes cluster, also the same namespace and
+//! name. Its leader epochs are far ahead, so a single manifest write would fence the original permanently.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,30 +20,30 @@ const WATCH_LAG: Duration = Duration::from_secs(3);
 /// Time to wait for this broker's own Lease to show its tokens.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Tells the claim of this cluster from that of the cluster that it is a backup of.
+/// Distinguishes this cluster's claim from that of a cluster that it is a restored backup of.
 pub struct Claimant {
     /// `namespace/name` of the KafkaCluster.
     pub(super) name: String,
     lineage: watch::Receiver<Lineage>,
-    /// The uids of the claim that this process last found to be its own: objects that are made anew under a running broker
-    /// are the same cluster. Never from the disk, which a backup brings along.
+    /// The UIDs in the claim that this process last verified. Objects re-created under a running broker still
+    /// belong to the same cluster. This is never loaded from disk, because a backup would include it.
     held: Mutex<Vec<String>>,
 }
 
 impl Claimant {
-    /// `name`: `namespace/name` of the KafkaCluster.
+    /// Creates a claimant. `name` is the `namespace/name` of the KafkaCluster.
     pub fn new(name: String, lineage: watch::Receiver<Lineage>) -> Claimant {
         Claimant { name, lineage, held: Mutex::default() }
     }
 
-    /// The uids that its claim is to name.
+    /// Returns the UIDs that the claim should list.
     pub(super) fn uids(&self) -> Result<Vec<String>, BucketError> {
         let unseen =
-            || BucketError::Unavailable("the API server has not shown the KafkaCluster yet".to_owned());
+            || BucketError::Unavailable("the KafkaCluster has not been read from the API server yet".to_owned());
         self.lineage.borrow().uids().ok_or_else(unseen)
     }
 
-    /// All uids that are known to be this cluster's.
+    /// Returns all UIDs that are known to belong to this cluster.
     pub(super) fn known_uids(&self) -> Vec<String> {
         [self.uids().unwrap_or_default(), self.held.lock().clone()].concat()
     }
@@ -127,17 +129,18 @@ impl Claimant {
         self.known_uids().iter().any(|uid| claim.uids.contains(uid))
     }
 
-    /// Refuses a claim with this cluster's names and none of its objects, unless the KafkaCluster says that it takes over. It
-    /// names the owner for that, so that the annotation counts neither in a later backup nor against a later owner.
+    /// Rejects a claim that has this cluster's name and ID but none of its UIDs, unless the KafkaCluster has
+    /// the takeover annotation. The annotation names the owner, so it has no effect in a later backup or
+    /// against a later owner.
     pub(super) fn check_objects(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
         if self.has_objects_of(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {
             return Ok(());
         }
         Err(BucketError::Denied(format!(
-            "{url} belongs to another KafkaCluster with this name and cluster id, as after a restore from a backup, and this \
-             one writes nothing there. If that one still runs, make a cluster with copyOf and a prefix of its own instead. If \
-             it runs no more, take its prefix over: {}",
+            "{url} belongs to another KafkaCluster with this name and cluster id, as after a restore from a backup, so this \
+                         cluster does not write to it. If the other cluster still runs, create a cluster with copyOf and its own prefix \
+                         instead. If it no longer runs, take its prefix over: {}",
             self.takeover_command(owner)
         )))
     }

@@ -1,4 +1,4 @@
-//! What a broker tells the operator of its bucket, for the condition ObjectStorage: `Reason: message`.
+//! Reports the state of the bucket to the operator as `Reason: message`, for the `ObjectStorage` condition.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -21,28 +21,29 @@ use super::{
 };
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Figures in a message are renewed so often: each change of a Lease is news to all brokers.
+/// Interval between updates of the numbers in a message. Each change of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
-/// Closed segments that have waited for so long are worth telling, in seconds, although the bucket answers.
+/// Upload lag in seconds that is reported even if the bucket responds.
 const BEHIND_SECONDS: u64 = 15 * 60;
-/// A coordinator that moves keeps a moment from being written for less than this.
+/// Time for which restore points must keep failing before the condition reports it. A moving coordinator
+/// takes less.
 const MISSED_MOMENTS: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
-/// The reason of a broker with which all is well.
+/// The reason that a healthy broker reports.
 const READY: &str = "Ready";
 const RESTORING: &str = "Restoring";
 
-/// What the alerts and `milena health` read.
+/// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
 pub(super) struct Outlook {
     /// The condition, while it is false.
     pub condition: Option<BrokerCondition>,
-    /// When a disk is full, if it goes on filling as it has since the trouble began.
+    /// Time until a disk is full at the growth rate since the failure began, in milliseconds.
     pub until_full_ms: Option<i64>,
 }
 
-/// Tells the operator and the log whenever the state changes.
+/// Reports each change of the state to the operator and the log.
 pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
@@ -64,7 +65,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         match state {
             None if reason != told => {
                 if free_before.take().is_some() {
-                    info!(url = %storage.bucket.location(), "all is well with the bucket");
+                    info!(url = %storage.bucket.location(), "object storage is healthy again");
                 }
                 *storage.outlook.lock() = Outlook::default();
                 node.control.report_object_storage(READY.to_owned());
@@ -97,7 +98,7 @@ fn lasting(problem: Option<String>, since: &mut Option<Instant>, duration: Durat
     problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
 }
 
-/// The first thing that is not well.
+/// Returns the reason and message of the most important problem, if any.
 fn judge(
     storage: &Storage,
     lag_seconds: u64,
@@ -108,7 +109,7 @@ fn judge(
     if storage.is_restoring() {
         return Some((
             RESTORING,
-            obstacle.unwrap_or_else(|| "topics, rights and offsets are being made".to_owned()),
+            obstacle.unwrap_or_else(|| "restoring topics, ACLs and offsets".to_owned()),
         ));
     }
     if let Some(trouble) = storage.bucket.trouble() {
@@ -129,7 +130,7 @@ fn judge(
         })
 }
 
-/// Why the cluster has not begun from the origin that it is told.
+/// Returns a message if the cluster has a configured origin but was not restored from it.
 pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     let origin = storage.args.origin()?.to_string();
     let began = storage
@@ -139,8 +140,8 @@ pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
         .and_then(|claimed| Some(claimed.claim.beginning.as_ref()?.url.clone()));
     (began.as_ref() != Some(&origin)).then(|| {
         format!(
-            "only a new cluster can begin from {origin}, and this one has run before: make one with empty volumes (another \
-             --data-dir) and a new prefix, and without the KafkaPartitions that a deleted cluster of its name has left"
+            "only a new cluster can begin from {origin}, and this one has run before: create one with empty volumes (another \
+                         --data-dir), a new prefix, and no KafkaPartitions left by a deleted cluster of the same name"
         )
     })
 }
@@ -149,7 +150,8 @@ fn free_space(node: &Node) -> Vec<u64> {
     node.dirs.opened().iter().map(|dir| dir.space().map_or(u64::MAX, |space| space.free)).collect()
 }
 
-/// When the first disk is full, if each goes on filling as it has; none where no disk does.
+/// Returns the milliseconds until the first disk is full at its recent growth rate, or `None` if no disk
+/// usage is growing.
 fn time_until_full(before: &[u64], now: &[u64], elapsed: Duration) -> Option<i64> {
     let of_disk = |(before, now): (&u64, &u64)| {
         let used = before.checked_sub(*now).filter(|used| *used > 0)?;
@@ -163,7 +165,7 @@ fn tell_outlook(lag_bytes: u64, lag_seconds: u64, until_full_ms: Option<i64>) ->
     let (size, age) = (bytes(signed(lag_bytes)), duration(signed(lag_seconds).saturating_mul(1000)));
     let disks = match until_full_ms {
         Some(time_ms) => format!("at this rate a disk is full in {}", duration(time_ms)),
-        None => "disks have not filled since".to_owned(),
+        None => "disk usage has not grown".to_owned(),
     };
     format!("; the bucket is {size} and {age} behind, and {disks}")
 }

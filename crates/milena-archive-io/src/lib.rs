@@ -1,5 +1,15 @@
-//! This broker's object storage: its cluster's claim to a prefix, the catalog that it writes there, and a beginning from
-//! another cluster's. A broker without a bucket has none of it.
+//! Runs `milena-archive` inside a broker: tiered storage, restore points, and restores from another cluster's
+//! bucket.
+//!
+//! [`open`] attaches a [`Storage`] to the broker, and [`start`] spawns the background tasks. A broker without
+//! a bucket has no `Storage`.
+//!
+//! # Invariants
+//!
+//! - Apart from the claim and the ownership token, nothing is written until the prefix is verified to be this
+//!   cluster's (rule 22).
+//! - Clients are served only after a restore has completed.
+//! - The origin of a restore is only read (rule 21).
 
 mod args;
 mod catalog;
@@ -53,7 +63,7 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(8))
     .with_jitter()
     .without_max_times();
-/// A broker that stops spends no more on a last moment.
+/// Timeout for the final restore point at shutdown.
 const LAST_MOMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The parts of a broker that restore points and restores need.
@@ -66,11 +76,11 @@ pub struct Services {
     pub coordinators: Arc<Coordinators>,
 }
 
-/// A cluster's bucket as one broker has it.
+/// One broker's handle to the cluster's bucket.
 pub struct Storage {
-    /// Writes to it pass only while the prefix is this cluster's.
+    /// The bucket. Writes succeed only while this cluster owns the prefix.
     pub bucket: Bucket,
-    /// The same without that gate, for the claim itself.
+    /// The same bucket without the write gate, for the claim itself.
     ungated: Bucket,
     gate: Gate,
     /// Shared by the brokers of a standalone process.
@@ -80,13 +90,13 @@ pub struct Storage {
     /// Whether this process has waited for a possible original to replace the token.
     has_yielded: AtomicBool,
     args: ObjectStorageArgs,
-    /// None without Kubernetes.
+    /// `None` in standalone mode.
     claimant: Option<Arc<Claimant>>,
     /// This cluster's claim, once it is known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
-    /// Why the prefix is not claimed, or the restore does not get on.
+    /// Why the prefix cannot be claimed or the restore is stuck.
     obstacle: Mutex<Option<String>>,
-    /// Why this broker, whose turn it is, has not written the last moment.
+    /// Why this broker failed to take the last restore point, if it is responsible for them.
     missed_moment: Mutex<Option<String>>,
     outlook: Mutex<condition::Outlook>,
     /// Locked for a whole attempt, so that the last restore point before a stop waits for the one in progress.
@@ -97,23 +107,24 @@ pub struct Storage {
     has_deleted_topics: AtomicBool,
     /// Deleted topics that no restore point has, so that their objects can be deleted.
     unreferenced_topics: Mutex<Vec<Uuid>>,
-    /// What tiered partitions share.
+    /// The state shared by tiered partitions.
     archive: OnceLock<Arc<Archive>>,
 }
 
-/// A claim, with the bucket that it names as its origin.
+/// A claim, and the bucket of its origin.
 struct Claimed {
     claim: Claim,
     origin: Option<Bucket>,
 }
 
-/// The topic of another cluster whose records a topic begins with.
+/// The topic in another cluster whose records a topic starts with.
 pub struct OriginTopic {
     /// That cluster's prefix; writes to it are refused.
     pub bucket: Bucket,
-    /// The topic's id there.
+    /// The topic ID in that cluster.
     pub id: Uuid,
-    /// Up to when records are taken; none: all that there are.
+    /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
+    /// records.
     pub moment_ms: Option<i64>,
     /// Sequence number of the consistent cut to take instead, if there is one.
     pub sequence: Option<u64>,
@@ -167,7 +178,7 @@ impl Storage {
         })
     }
 
-    /// Whether clients have to wait until topics and offsets are in place.
+    /// Returns whether a restore is in progress, so that clients must wait.
     pub fn is_restoring(&self) -> bool {
         self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_restoring())
     }
@@ -180,18 +191,18 @@ impl Storage {
             .is_some_and(|claimed| claimed.claim.beginning.is_some() && !claimed.claim.is_copy())
     }
 
-    /// Whether the cluster began as a copy, and is still said to be one.
+    /// Returns whether the cluster was created as a copy and is still configured as one.
     pub fn is_copy(&self) -> bool {
         self.args.copy_of.is_some()
             && self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_copy())
     }
 
-    /// Deletes what a copy wrote, after its broker has stopped.
+    /// Deletes the objects that a copy wrote. Call this after the broker has stopped.
     pub async fn delete_copy(&self) {
         let Some(claimed) = self.claimed.borrow().clone() else { return };
         self.gate.set(Err(BucketError::Denied("the copy is deleted".to_owned())));
         let url = self.bucket.location();
-        // The claim may be one that a restored volume has brought along.
+        // Use the live UIDs, because the cached claim may come from a restored volume.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
             // A missing token is no obstacle: another broker of the copy may have deleted it already.
@@ -204,8 +215,8 @@ impl Storage {
             delete_copy(&self.ungated, Some(&Claim { uids, ..claimed.claim.clone() })).await
         };
         match deletion.await {
-            Ok(objects) => info!(%url, objects, "the copy is deleted, and so is what it wrote"),
-            Err(error) => warn!(%url, %error, "what the copy wrote stays: milena backup delete removes it"),
+            Ok(objects) => info!(%url, objects, "the copy was deleted; removed its objects from the bucket"),
+            Err(error) => warn!(%url, %error, "failed to delete the copy's objects; remove them with `milena backup delete`"),
         }
     }
 
@@ -222,11 +233,13 @@ impl Storage {
     }
 }
 
-/// Gives a broker its bucket, where one is named, before its logs are opened. Only a cluster that is yet to be made from another
-/// waits for the bucket; in Kubernetes, as `claimant` says, for as long as that takes.
+/// Attaches the configured bucket, if any, to a broker. Call this before its logs are opened.
+///
+/// Only a cluster that still has to be restored waits for the bucket. In Kubernetes, where `claimant` is set,
+/// it retries indefinitely.
 ///
 /// # Errors
-/// What has to be changed.
+/// A message that says what is misconfigured.
 pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
     open_with_sibling(node, args, claimant, None).await
 }
@@ -241,13 +254,13 @@ pub async fn open_with_sibling(
     let Some(url) = &args.object_storage else { return Ok(()) };
     if let Some(origin) = args.origin().filter(|origin| origin.overlaps(url)) {
         return Err(format!(
-            "a cluster that begins from {origin} needs a prefix beside that one, and {url} is not"
+            "the prefix {url} overlaps {origin}: a restored or copied cluster needs a separate prefix"
         ));
     }
     let remembered = claim::remembered(node, url);
-    // One that was there before and is missing now is a volume that is not mounted.
+    // Create the directory only on first use. If it is missing later, its volume is not mounted.
     if url.scheme() == Scheme::File && remembered.is_none() {
-        std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot make {url}: {error}"))?;
+        std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot create {url}: {error}"))?;
     }
     let ungated = Bucket::open(url, &args.options())?;
     let claimant = claimant.map(Arc::new);
@@ -306,7 +319,8 @@ pub async fn open_with_sibling(
     }
 }
 
-/// Keeps the claim and the catalog, restores, and tells the operator how that goes, until the stop.
+/// Spawns the tasks that restore the cluster, hold the claim, take restore points and report the condition.
+/// They run until `stop`.
 pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
     tiering::start(&broker.node, stop.clone());
     tokio::spawn(async move {
@@ -323,7 +337,8 @@ pub fn start(broker: Services, mut stop: watch::Receiver<bool>) {
     });
 }
 
-/// Ends once clients may come, or the broker stops. A consumer that came before its group's offsets would begin elsewhere.
+/// Waits until the restore is complete or the broker stops. A consumer that connected before its group's
+/// offsets were restored would start at the wrong offset.
 pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
     let Some(storage) = Storage::of(&node) else { return };
     let mut claims = storage.claimed.subscribe();
@@ -333,7 +348,7 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Writes how the cluster is now, before a broker stops whose turn that is.
+/// Takes a final restore point before shutdown, if this broker is responsible for them.
 pub async fn write_last_moment(broker: &Services) {
     let Some(storage) = Storage::of(&broker.node) else { return };
     if storage.bucket.trouble().is_none() && !storage.is_restoring() && has_turn(&broker.node) {
@@ -341,7 +356,8 @@ pub async fn write_last_moment(broker: &Services) {
     }
 }
 
-/// Whether this is the broker that does what one does for all. Two that think so for a moment do it twice, and no harm.
+/// Returns whether this broker runs the cluster-wide tasks. If two brokers briefly both do, the duplicate
+/// work is harmless.
 fn has_turn(node: &Node) -> bool {
     let image = &node.view().image;
     !image.from_memory && first_live_broker(image) == Some(node.id)

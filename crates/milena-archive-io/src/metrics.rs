@@ -1,4 +1,4 @@
-//! Figures of the bucket, which a broker without one does not show.
+//! Bucket metrics. A broker without a bucket does not export them.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use milena_node::node::Node;
 
 use crate::Storage;
 
-/// In the text format of Prometheus, to stand before the broker's other metrics.
+/// Returns the metrics in the Prometheus text format, to be placed before the broker's other metrics.
 pub fn metrics_text(node: &Node) -> String {
     let Some(storage) = Storage::of(node) else { return super::tiering::metrics_text(node) };
     let (counters, outlook, mut text) =
@@ -26,16 +26,16 @@ pub fn metrics_text(node: &Node) -> String {
     };
     show(
         "requests_total",
-        "Requests to the bucket, repeats included",
+        "Requests to the bucket, including retries",
         &by_kind(&|kind| counters.requests(kind)),
     );
     show(
         "errors_total",
-        "Those that were denied, failed or took too long",
+        "Bucket requests that were denied, failed or timed out",
         &by_kind(&|kind| counters.errors(kind)),
     );
-    show("read_bytes_total", "Bytes that came from the bucket", &one(counters.bytes_read()));
-    show("written_bytes_total", "Bytes that it took", &one(counters.bytes_written()));
+    show("read_bytes_total", "Bytes read from the bucket", &one(counters.bytes_read()));
+    show("written_bytes_total", "Bytes written to the bucket", &one(counters.bytes_written()));
     show(
         "failing",
         "Whether the condition ObjectStorage is false for this broker",
@@ -47,7 +47,7 @@ pub fn metrics_text(node: &Node) -> String {
         &one(storage.ownership.fenced().is_some().into()),
     );
     if let Some(time_ms) = outlook.until_full_ms {
-        let help = "Time until a disk is full, at the rate since the bucket fails";
+        let help = "Time until a disk is full, at the growth rate since the bucket began to fail";
         show("disk_full_seconds", help, &one(time_ms.unsigned_abs() / 1000));
     }
     text + &super::tiering::metrics_text(node)

@@ -1,4 +1,4 @@
-//! The offsets of all groups, read from their coordinators and committed to them: this broker's, or another's.
+//! Reads and commits group offsets through the local or remote group coordinators.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,13 +22,13 @@ use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of};
 
 use crate::Services;
 
-/// How long another broker may take to answer.
+/// Timeout for a request to another broker.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Versions that every release has.
+/// API versions that every release supports.
 const LIST_GROUPS_VERSION: i16 = 4;
 const OFFSET_FETCH_VERSION: i16 = 8;
 const OFFSET_COMMIT_VERSION: i16 = 8;
-/// Most groups in one OffsetFetch.
+/// Maximum number of groups per OffsetFetch request.
 const GROUPS_AT_A_TIME: usize = 200;
 
 fn check(code: i16) -> Result<(), String> {
@@ -39,10 +39,10 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// The committed offsets of every group that has some.
+/// Returns the committed offsets of all groups that have any.
 ///
 /// # Errors
-/// Which coordinator does not answer.
+/// A message that names the coordinator that failed.
 pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOffsets>, String> {
     let Some(topic) = broker.node.view().image.topic(OFFSETS_TOPIC).cloned() else {
         return Ok(BTreeMap::new());
@@ -55,10 +55,12 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
     }
     let of_broker = |(id, samples): (i32, Vec<String>)| async move {
         let offsets = async {
-            // A list says nothing of partitions that the broker has not begun to load, whereas these are refused then.
+            // ListGroups silently omits partitions that the broker has not started loading, but OffsetFetch
+            // fails for them.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
-            // Nor of those that it has handed over meanwhile.
+            // Check again, because ListGroups also omits partitions that the broker has handed over
+            // meanwhile.
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };
@@ -71,7 +73,7 @@ pub(super) async fn gather(broker: &Services) -> Result<BTreeMap<String, GroupOf
     Ok(all)
 }
 
-/// For each partition the id of some group that belongs to it.
+/// Returns a sample group ID for each partition of `__consumer_offsets`.
 fn group_of_each_partition(partitions: i32) -> BTreeMap<i32, String> {
     let (mut found, wanted) = (BTreeMap::new(), usize::try_from(partitions).unwrap_or_default());
     for group in (0..u32::MAX).map(|number| number.to_string()) {
@@ -140,15 +142,15 @@ async fn fetch(
     Ok(all)
 }
 
-/// Commits the offsets of a group that has no members, as a tool does.
+/// Commits the offsets of a group that has no members, as an admin client does.
 ///
 /// # Errors
-/// Why its coordinator has not taken them.
+/// The reason why the coordinator did not accept them.
 pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffsets) -> Result<(), String> {
     let image = broker.node.view().image.clone();
     let leader = coordinator_of(&image, OFFSETS_TOPIC, group);
     let leader = leader.ok_or("it has no coordinator yet")?;
-    // A client may have been allowed more metadata there than here: the offset counts.
+    // The origin may have allowed larger metadata. Drop the metadata then, and keep the offset.
     let most = broker.node.config().offset_metadata_max_bytes;
     let metadata = |one: &Committed| Some(one.metadata.clone()).filter(|metadata| metadata.len() <= most);
     if leader != broker.node.id {
@@ -204,6 +206,6 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
             errors.try_for_each(|error| check(error.code()))
         }
         Ok(Response::Commit(Err(error))) | Err(error) => check(error.code()),
-        Ok(_) => Err("its coordinator has answered something else".to_owned()),
+        Ok(_) => Err("its coordinator sent an unexpected response".to_owned()),
     }
 }

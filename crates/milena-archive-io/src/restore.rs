@@ -1,5 +1,7 @@
-//! A cluster begins from another's catalog. One broker makes topics, rights and offsets, as a client would; every step can be
-//! done again, so any broker goes on after a crash. The others wait until the claim says that it is done.
+//! Restores a cluster from another cluster's catalog.
+//!
+//! One broker creates the topics, ACLs and offsets, as a client would. Every step is idempotent, so any
+//! broker can resume after a crash. The other brokers wait until the claim marks the restore as done.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,14 +34,14 @@ use tracing::{info, warn};
 use super::{RETRY_DELAYS, Storage, claim, has_turn, offsets};
 use crate::Services;
 
-/// Brokers that wait read the claim so often.
+/// Interval at which waiting brokers read the claim.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Topics that have no leaders after so long are named in the condition, and waited for again.
+/// Time to wait for leaders. After it, the condition names a waiting topic, and the restore is retried.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
-/// Most requests under way, to the control plane, the bucket or coordinators.
+/// Maximum number of concurrent requests to the control plane, the bucket or the coordinators.
 const AT_A_TIME: usize = 16;
 
-/// Ends once the cluster has all that it begins with.
+/// Runs or waits for the restore, and returns when it is complete.
 pub(super) async fn run(storage: &Storage, broker: &Services) {
     let (mut is_open, mut delays) = (false, RETRY_DELAYS.build());
     while storage.is_restoring() {
@@ -66,7 +68,7 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
 
 async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, said) = (&broker.node, |error: BucketError| error.to_string());
-    // Not as it is remembered: offsets must not be set again once clients have come.
+    // Do not use the cached claim, because offsets must not be reset after clients have connected.
     let Some((mut claim, version)) = Claim::read(&storage.ungated).await.map_err(said)? else {
         return Ok(());
     };
@@ -76,7 +78,7 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     };
     let moment = show_time(beginning.catalog_ms);
     let catalog = Catalog::read(&origin, beginning.catalog_ms).await;
-    let catalog = catalog.map_err(|error| format!("the moment {moment} of {}: {error}", beginning.url))?;
+    let catalog = catalog.map_err(|error| format!("cannot read restore point {moment} of {}: {error}", beginning.url))?;
     let (config, image) = (node.config(), node.view().image.clone());
     let own = config.layers.start.with(&config.layers.all);
     let brokers = match image.settings.brokers {
@@ -89,12 +91,12 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     make_topics(node, &catalog, beginning, target).await?;
     grant_rights(node, &catalog).await?;
     commit_offsets(storage, broker, &catalog, beginning).await?;
-    // Last, for brokers restart for some of them.
-    change_settings(node, &catalog, target).await.map_err(|refusal| format!("settings: {refusal}"))?;
+    // This comes last, because some configs restart the brokers.
+    change_settings(node, &catalog, target).await.map_err(|refusal| format!("failed to restore configs: {refusal}"))?;
 
     let image = node.view().image.clone();
     for (name, topic) in &mut beginning.topics {
-        topic.id = Some(image.topic(name).ok_or_else(|| format!("topic {name} is gone again"))?.id);
+        topic.id = Some(image.topic(name).ok_or_else(|| format!("topic {name} was deleted during the restore"))?.id);
     }
     beginning.done = true;
     info!(from = beginning.url, moment, topics = beginning.topics.len(), "restored");
@@ -121,14 +123,14 @@ pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
     })
 }
 
-/// Those of `wanted` that are not `there`.
+/// Returns the configs in `wanted` whose keys are missing from `there`.
 fn lacking(wanted: &Config, there: &Config) -> ConfigChanges {
     let lacking = wanted.iter().filter(|(name, _)| !there.contains_key(*name));
     lacking.map(|(name, value)| (name.clone(), Some(value.as_str().to_owned()))).collect()
 }
 
-/// Makes the topics, and waits for their leaders. One that was applied beside the KafkaCluster keeps what it says, and gets the
-/// partitions and settings that it lacks.
+/// Creates the topics and waits for their leaders. A topic that already exists keeps its spec, and gets the
+/// partitions and configs that it lacks.
 async fn make_topics(
     node: &Node,
     catalog: &Catalog,
@@ -166,7 +168,7 @@ async fn make_topics(
         }
         if there.partition_count() < topic.partitions {
             match node.control.grow_topic(&topic.name, topic.partitions, Moves::default()).await {
-                // Its object asks for as many already.
+                // `INVALID_PARTITIONS` means that the KafkaTopic already requests enough partitions.
                 Err(refusal) if refusal.code != ResponseError::InvalidPartitions => {
                     return Err(failed(topic, refusal));
                 }
@@ -197,7 +199,7 @@ async fn wait_for_topics(
     })
 }
 
-/// Gives users their rights and quotas, but for those that have an object here already.
+/// Restores ACLs and quotas, except for users that already have their own in this cluster.
 async fn grant_rights(node: &Node, catalog: &Catalog) -> Result<(), String> {
     let here = node.view().image.users.clone();
     let mut then = Users { quotas: Arc::new(catalog.quotas.clone()), ..Users::default() };
@@ -225,16 +227,16 @@ async fn grant_rights(node: &Node, catalog: &Catalog) -> Result<(), String> {
     };
     if catalog.checks_rights && here.authorization.is_none() {
         warn!(
-            "the other cluster checked rights, and this one lets everybody do everything: set spec.authorization"
+            "the origin cluster enforced ACLs, but authorization is disabled in this cluster: set spec.authorization"
         );
     }
     match grant.await {
-        // Brokers of a cluster whose clients are anonymous may not write KafkaUsers.
+        // In a cluster without authentication, brokers may not write KafkaUsers.
         Err(refusal) if here.authorization.is_none() && !refusal.code.is_retriable() => {
-            warn!(%refusal, "rights and quotas of users are left out");
+            warn!(%refusal, "skipped restoring ACLs and quotas");
             Ok(())
         }
-        granted => granted.map_err(|refusal| format!("rights and quotas: {refusal}")),
+        granted => granted.map_err(|refusal| format!("failed to restore ACLs and quotas: {refusal}")),
     }
 }
 
@@ -289,8 +291,9 @@ async fn commit_offsets(
     commits.buffer_unordered(AT_A_TIME).try_collect().await
 }
 
-/// The offset that the first record gets which is written to a partition here; no `folder`: it begins empty. Its own first
-/// manifest tells that, for the origin's may have grown since the leader read it.
+/// Returns the offset of the first record that will be appended to a restored partition, or 0 if `folder` is
+/// `None`. It reads the partition's own first manifest, because the origin's may have grown since the leader
+/// read it.
 async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;

@@ -1,4 +1,5 @@
-//! Tiered storage on this broker: a keeper for each partition that it leads, and what all replicas need from time to time.
+//! Tiered storage on this broker: a keeper for each partition that it leads, and periodic maintenance of all
+//! replicas.
 
 mod deleted;
 mod keepers;
@@ -23,14 +24,14 @@ pub use state::remote_failure;
 
 use super::{Storage, claim};
 
-/// Under a memory limit, copies to the bucket take this part of it, and so do reads from there.
+/// Uploads and reads may each use `1 / MEMORY_PART` of the memory limit.
 const MEMORY_PART: usize = 16;
-/// A copy holds a part of an upload and the chunk that follows it.
+/// Memory per upload in bytes: one multipart part and the next chunk.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
-/// Threads that may wait for a disk beside those of copies and reads: for retention and compaction.
+/// Number of additional blocking threads, for retention and compaction.
 const OTHER_WAITS: usize = 4;
 
-/// What this broker's partitions share of its bucket, where it has one.
+/// Returns the tiered storage state that this broker's partitions share, if it has a bucket.
 fn archive(node: &Node) -> Option<&Arc<Archive>> {
     let storage = Storage::of(node)?;
     Some(storage.archive.get_or_init(|| {
@@ -49,14 +50,14 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
     }))
 }
 
-/// How many of the copies or reads that are `wanted` may go on at a time, where each takes so many bytes.
+/// Limits the `wanted` number of concurrent transfers, each of which needs `bytes`, to the memory budget.
 fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
     memory::budgets().limit().map_or(wanted, |limit| wanted.min(limit / MEMORY_PART / bytes)).max(1)
 }
 
-/// A replica that has just been opened, with its part in the bucket where there is one. `is_new`: its log was made for it.
+/// Attaches tiered storage to a newly opened replica. `is_new` is whether its log was just created.
 pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
-    // Coordinators read all of their logs when they begin, and must not wait for a bucket.
+    // Coordinators read their whole logs when they load, and must not depend on the bucket.
     if topic.is_internal() {
         return replica;
     }
@@ -74,7 +75,7 @@ pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool)
     replica
 }
 
-/// Has an empty replica begin with the records of another cluster, where this one was made from that. Answers whether that is news.
+/// Sets the origin of an empty replica if the cluster was restored from another. Returns whether it set one.
 fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     if replica.reader().log_end_offset() > 0
         || replica.archived().is_none_or(|archived| archived.has_origin())
@@ -93,7 +94,8 @@ fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     true
 }
 
-/// Records remote states and, if the broker has a bucket, keeps partitions in it, until the broker stops.
+/// Spawns the task that records remote states and, if the broker has a bucket, tiers its partitions. It runs
+/// until `stop`.
 pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
     let node = node.clone();
     tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! A prefix in object storage. Every request has a deadline and is repeated a few times, with growing pauses.
+//! A client for one prefix in object storage. Every request has a timeout and is retried a few times with
+//! backoff.
 
 #[cfg(feature = "clouds")]
 mod cloud;
@@ -41,28 +42,28 @@ use store::{Condition, Store};
 pub use token_file::{DataDirectory, TokenFile};
 pub use upload::Upload;
 
-/// Why a request was not carried out.
+/// Why a bucket request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
-    /// The bucket is there, and has no such object.
-    #[error("there is no such object")]
+    /// The bucket exists, but the object does not.
+    #[error("object not found")]
     NotFound,
-    /// The object is not the one that the condition names. An earlier attempt of the same call may have been written.
+    /// The write's precondition failed. An earlier attempt of the same call may have succeeded.
     #[error("another writer has changed the object")]
     LostRace,
-    /// It stays refused until somebody changes credentials, rights or the URL.
+    /// A permanent failure, which lasts until the credentials, permissions or URL are fixed.
     #[error("{0}")]
     Denied(String),
-    /// It may work later. A write may have been carried out, or may be yet.
+    /// A transient failure. A write may have taken effect, or may still do so.
     #[error("{0}")]
     Unavailable(String),
 }
 
-/// Which state of an object was read or written.
+/// The version of an object, for conditional writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Version {
     e_tag: Option<String>,
-    /// Google's conditions name this.
+    /// The object generation, which Google Cloud Storage uses in preconditions.
     generation: Option<String>,
 }
 
@@ -72,42 +73,43 @@ impl Version {
     }
 }
 
-/// An object in a list.
+/// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its name below the bucket's prefix.
+    /// The name, relative to the prefix.
     pub name: String,
-    /// Its size in bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// When it was written, by the bucket's clock.
+    /// The time of the last write by the bucket's clock, in milliseconds since the Unix epoch.
     pub modified_ms: i64,
 }
 
-/// How a cloud is reached. What is left out comes from the environment, by the names of the cloud's own tools.
+/// Connection options. Unset options are read from the environment variables that the provider's own tools
+/// use.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The server, where it is not the cloud's own.
+    /// The endpoint URL, if it is not the provider's default.
     pub endpoint: Option<String>,
     /// The region of an S3 bucket.
     pub region: Option<String>,
-    /// A folder with a file for each variable, as Kubernetes mounts a Secret, and perhaps `ca.crt`.
+    /// A directory with one file per variable, like a mounted Secret, and optionally `ca.crt`.
     pub credentials: Option<PathBuf>,
 }
 
-/// The verdict on writes; none while it is awaited.
+/// Whether writes are allowed; `None` until that is decided.
 type Verdict = Option<Result<(), BucketError>>;
 
-/// Lets writes to a bucket pass, or refuses them.
+/// Allows or rejects writes to a bucket.
 pub struct Gate(watch::Sender<Verdict>);
 
 impl Gate {
-    /// From now on writes pass, or end with that error.
+    /// Allows further writes, or makes them fail with the given error.
     pub fn set(&self, verdict: Result<(), BucketError>) {
         self.0.send_replace(Some(verdict));
     }
 }
 
-/// A prefix in object storage; cheap to clone. Names are relative to it, as in `a/b/c`.
+/// A prefix in object storage. Cheap to clone. Object names are relative to the prefix, such as `a/b/c`.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn Store>,
@@ -116,7 +118,7 @@ pub struct Bucket {
     requests: Arc<Requests>,
     gate: Option<watch::Receiver<Verdict>>,
     ownership: Option<Arc<Ownership>>,
-    /// Whether the server wants ETags without their quotes in If-Match.
+    /// Whether the server requires unquoted ETags in `If-Match`.
     bare_etags: Arc<AtomicBool>,
 }
 
@@ -127,20 +129,21 @@ impl std::fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Sends no request yet. A folder has to be there by the first one.
+    /// Creates a client without sending a request. A `file://` directory must exist by the first request.
     ///
     /// # Errors
-    /// The options or credentials can never work, or this build lacks the clouds.
+    /// The options or credentials are invalid, or this build lacks the `clouds` feature.
     pub fn open(location: &Location, options: &Options) -> Result<Bucket, String> {
         Ok(Bucket::over(open_store(location, options)?, location.clone(), options.clone()))
     }
 
-    /// An empty bucket in memory, for tests. [`Bucket::at`] with `s3://memory/…` gives other prefixes of it.
+    /// Returns an empty in-memory bucket for tests. [`Bucket::at`] with `s3://memory/…` opens its other
+    /// prefixes.
     pub fn in_memory() -> Bucket {
         Bucket::over(Arc::new(memory::Memory::default()), Location::in_memory(), Options::default())
     }
 
-    /// One in memory of whose requests so many in a hundred fail: before they are carried out, or after.
+    /// Returns an in-memory bucket in which `percent` of the requests fail, before or after they take effect.
     pub fn faulty(seed: u64, percent: u32) -> (Bucket, Faults) {
         let faults = Faults::new(seed, percent);
         let store = faults::Faulty { store: memory::Memory::default(), faults: faults.clone() };
@@ -153,7 +156,7 @@ impl Bucket {
         Bucket { store, location, options, requests, gate: None, ownership: None, bare_etags }
     }
 
-    /// Another prefix, with the same credentials and counters.
+    /// Returns a client for another prefix, with the same credentials and counters.
     ///
     /// # Errors
     /// As [`Bucket::open`].
@@ -165,15 +168,16 @@ impl Bucket {
         Ok(Bucket { store, location: Arc::new(location.clone()), ownership: None, ..self.clone() })
     }
 
-    /// The same prefix, where every write is refused before it leaves this process.
+    /// Returns a client for the same prefix that rejects every write locally.
     #[must_use]
     pub fn read_only(&self) -> Bucket {
         let (bucket, gate) = self.behind_gate();
-        gate.set(Err(BucketError::Denied(format!("{} is only read by this cluster", self.location))));
+        gate.set(Err(BucketError::Denied(format!("{} is read-only for this cluster", self.location))));
         bucket
     }
 
-    /// The same prefix, where writes wait for the gate's first verdict and follow its latest.
+    /// Returns a client for the same prefix whose writes wait until the gate is first set, and then obey its
+    /// latest value.
     pub fn behind_gate(&self) -> (Bucket, Gate) {
         let (verdict, gate) = watch::channel(None);
         (Bucket { gate: Some(gate), ..self.clone() }, Gate(verdict))
@@ -211,22 +215,22 @@ impl Bucket {
         ownership.before_write().await
     }
 
-    /// Where it is.
+    /// Returns the URL of the prefix.
     pub fn location(&self) -> &Location {
         &self.location
     }
 
-    /// What was asked of it so far.
+    /// Returns the request counters.
     pub fn counters(&self) -> &Counters {
         &self.requests.counters
     }
 
-    /// Why its requests fail, if they do.
+    /// Returns the ongoing failure, if requests are failing.
     pub fn trouble(&self) -> Option<Trouble> {
         self.requests.health.trouble()
     }
 
-    /// A whole object, and its version.
+    /// Reads a whole object and its version.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -237,7 +241,7 @@ impl Bucket {
         Ok(got)
     }
 
-    /// A part of an object that begins within it; shorter where the object ends before.
+    /// Reads a range that starts within the object. The result is shorter if the object ends first.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -252,7 +256,7 @@ impl Bucket {
         Ok(got)
     }
 
-    /// Writes an object, whatever is there.
+    /// Writes an object unconditionally.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -275,12 +279,12 @@ impl Bucket {
         Ok(version)
     }
 
-    /// Begins an object that is written piece by piece, and is there once it is finished.
+    /// Starts a streaming upload. The object becomes visible when the upload is finished.
     pub fn upload(&self, name: &str) -> Upload {
         Upload::new(self.clone(), name)
     }
 
-    /// All objects in a folder and below it, sorted by name; `""` is the whole prefix.
+    /// Lists all objects below a folder recursively, sorted by name. `""` lists the whole prefix.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -288,7 +292,7 @@ impl Bucket {
         Ok(self.list_pages(folder, true).await?.0)
     }
 
-    /// The names of the folders right in a folder, without its own, sorted.
+    /// Lists the direct subfolders of a folder, by their sorted relative names.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -321,7 +325,7 @@ impl Bucket {
         Ok((entries, folders))
     }
 
-    /// Deletes an object; one that is not there is no error.
+    /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -341,7 +345,7 @@ impl Bucket {
         }
         let Some(mut gate) = self.gate.clone() else { return Ok(()) };
         let verdict = gate.wait_for(Option::is_some).await.ok().and_then(|verdict| verdict.clone());
-        verdict.unwrap_or_else(|| Err(BucketError::Unavailable("the broker stops".to_owned())))
+        verdict.unwrap_or_else(|| Err(BucketError::Unavailable("the broker is stopping".to_owned())))
     }
 }
 
@@ -357,12 +361,12 @@ fn open_store(location: &Location, options: &Options) -> Result<Arc<dyn Store>, 
         _ => cloud::open(location, options),
         #[cfg(not(feature = "clouds"))]
         _ => Err(format!(
-            "{location}: this build knows file:// alone. The images have the clouds; so has a build with --features full"
+            "{location}: this build supports only file://. For cloud storage, use the container image or build with --features full"
         )),
     }
 }
 
-/// Milliseconds since 1970.
+/// Converts a time to milliseconds since the Unix epoch.
 fn millis(time: std::time::SystemTime) -> i64 {
     let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,5 +1,5 @@
-//! Memory for chunks from the bucket, used again and again. Under a memory limit the allocator maps each block of this size
-//! anew, and the faults of its pages cost more than all else that is done with a chunk.
+//! A pool of buffers for chunks read from the bucket. Under a memory limit the allocator maps each block of
+//! this size separately, and the page faults would cost more than all other processing of a chunk.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ use crate::tier::CHUNK_BYTES;
 
 static SPARE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-/// An empty buffer with room for so many bytes.
+/// Returns an empty buffer with at least this capacity.
 pub(crate) fn take(bytes: u64) -> Vec<u8> {
     match usize::try_from(bytes).unwrap_or_default() {
         bytes if bytes <= CHUNK_BYTES / 4 || bytes > CHUNK_BYTES => Vec::with_capacity(bytes),
@@ -16,7 +16,8 @@ pub(crate) fn take(bytes: u64) -> Vec<u8> {
     }
 }
 
-/// Keeps the memory of these bytes for the next chunk, if it fits one, nothing else refers to it, and fewer than `most` are spare.
+/// Returns the buffer to the pool if it has chunk size, is not shared, and the pool has fewer than `most`
+/// buffers.
 pub(crate) fn give_back(bytes: Bytes, most: usize) {
     let (buffer, mut spare) = (reclaim(bytes), SPARE.lock());
     if spare.len() < most {
@@ -30,7 +31,7 @@ fn reclaim(bytes: Bytes) -> Option<Vec<u8>> {
     Some(Vec::from(buffer)).filter(|buffer| buffer.capacity() == CHUNK_BYTES)
 }
 
-/// Gives all that is spare to the allocator.
+/// Frees all pooled buffers.
 pub(crate) fn release() {
     let spare = std::mem::take(&mut *SPARE.lock());
     drop(spare);

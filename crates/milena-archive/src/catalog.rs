@@ -1,7 +1,8 @@
 //! Restore points: the topics, configuration, users, group offsets and records from which a new cluster can begin.
 //!
-//! Below a cluster's prefix `cluster.json` says whose it is ([`Claim`]), and `catalog/<time>.json` is one restore point: a line of
-//! JSON that sums it up, and a line with all of it. The objects with a partition's records are named by its [`History`].
+//! Below a cluster's prefix, `cluster.json` identifies the cluster ([`Claim`]). Each `catalog/<time>.json` is
+//! one restore point, with a summary on the first line and the full [`Catalog`] on the second. A partition's
+//! [`History`] lists the objects that hold its records.
 
 mod claim;
 mod cut;
@@ -27,21 +28,21 @@ pub use moments::{Summary, delete_old_moments, find_moment, list_moments, read_s
 pub use plan::{Filter, Target, matches};
 pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
 
-/// A cluster at one moment. Passwords and keys are not in it.
+/// The metadata of a cluster at one restore point. It contains no passwords or keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Catalog {
-    /// Settings of all brokers that somebody has set.
+    /// Cluster-wide broker configs that were set explicitly.
     pub settings: Config,
-    /// Settings of single groups, by group id.
+    /// Group configs, by group ID.
     pub group_settings: BTreeMap<String, Config>,
-    /// By name; without Kafka's internal ones.
+    /// Topics by name, without Kafka's internal topics.
     pub topics: BTreeMap<String, CatalogTopic>,
-    /// Whether clients needed rights.
+    /// Whether authorization was enabled.
     pub checks_rights: bool,
-    /// Rights and quotas of users, each with its `user_name`.
+    /// The ACLs and quotas of users. Each has its `user_name` set.
     pub users: Vec<KafkaUserSpec>,
-    /// Quotas that are no single user's.
+    /// Default quotas and client ID quotas.
     pub quotas: SharedQuotas,
     /// Committed offsets, by group id.
     pub groups: BTreeMap<String, GroupOffsets>,
@@ -50,22 +51,22 @@ pub struct Catalog {
     pub sequence: Option<u64>,
 }
 
-/// By topic, and by partition.
+/// A group's committed offsets, by topic and partition.
 pub type GroupOffsets = BTreeMap<String, BTreeMap<i32, Committed>>;
 
-/// A topic at one moment.
+/// A topic at one restore point.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CatalogTopic {
-    /// Its id, by which its manifests are found.
+    /// The topic ID, which locates its manifests.
     pub id: Uuid,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
-    /// Replicas of each; none: the cluster's default.
+    /// The replication factor; `None` for the cluster's default.
     pub replicas: Option<i32>,
-    /// Its own settings.
+    /// Topic config overrides.
     pub config: Config,
-    /// Whether its records go to the bucket.
+    /// Whether tiered storage is enabled.
     pub tiered: bool,
     /// The end offset of each partition, if the topic is tiered and the restore point is a consistent cut.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -75,12 +76,12 @@ pub struct CatalogTopic {
     pub inconsistent: bool,
 }
 
-/// A committed offset. Its leader epoch would mean nothing in another cluster.
+/// A committed offset. The leader epoch is omitted, because it is meaningless in another cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Committed {
     /// The next offset to consume.
     pub offset: i64,
-    /// What the client wrote beside it.
+    /// The client's commit metadata.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }

@@ -1,4 +1,4 @@
-//! The names of a partition's objects under a cluster's prefix. Pure.
+//! The names of a partition's objects below a cluster's prefix.
 //!
 //! ```text
 //! topics/<topic id>/<partition>/manifest.json
@@ -15,22 +15,22 @@ use uuid::Uuid;
 /// The folder of all topics.
 pub const TOPICS: &str = "topics";
 
-/// The folder of one topic.
+/// Returns the folder of one topic.
 pub fn topic_folder(topic_id: Uuid) -> String {
     format!("{TOPICS}/{topic_id}")
 }
 
-/// Where the objects of one partition are.
+/// The folder with the objects of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFolder {
-    /// The topic's id.
+    /// Topic ID.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// Partition index.
     pub partition: i32,
 }
 
 impl PartitionFolder {
-    /// The name of its manifest.
+    /// Returns the name of its manifest.
     pub fn manifest(&self) -> String {
         format!("{self}/manifest.json")
     }
@@ -40,12 +40,12 @@ impl PartitionFolder {
         format!("{self}/restore-points.json")
     }
 
-    /// The name of one of its segments.
+    /// Returns the name of one of its segments.
     pub fn segment(&self, id: ObjectId) -> String {
         format!("{self}/{id}")
     }
 
-    /// The segment that a name in the bucket stands for, if it is one of this partition's.
+    /// Returns the segment that an object name refers to, if it belongs to this partition.
     pub fn segment_of(&self, name: &str) -> Option<ObjectId> {
         self.object_of(name).filter(|id| !id.is_tail)
     }
@@ -63,15 +63,16 @@ impl fmt::Display for PartitionFolder {
     }
 }
 
-/// The name of a segment within its partition. No two uploads have the same, so nothing is ever overwritten (rule 17).
+/// The name of a segment within its partition. Each upload has a unique name, so no object is ever
+/// overwritten (rule 17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ObjectId {
-    /// The offset from which on it was copied.
+    /// The first offset that was uploaded.
     pub first_offset: i64,
     /// Leader epoch of the broker that wrote it.
     pub leader_epoch: i32,
-    /// Tells uploads of the same records in one epoch apart.
+    /// A random value that distinguishes uploads of the same records in one epoch.
     pub random: u64,
     /// Whether a restore point uploaded it, with records that the manifest did not have yet (rule 23).
     pub is_tail: bool,
@@ -99,7 +100,7 @@ impl FromStr for ObjectId {
                 is_tail: tail.is_some(),
             })
         };
-        read().ok_or_else(|| format!("'{text}' is no name of a segment"))
+        read().ok_or_else(|| format!("'{text}' is not a valid segment name"))
     }
 }
 

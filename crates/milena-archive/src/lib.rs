@@ -1,4 +1,18 @@
-//! Records in object storage: the bucket, what lies in it, and the catalog from which a cluster is made anew.
+//! Tiered storage and restore points on object storage.
+//!
+//! - [`bucket`]: the client for S3, Google Cloud Storage, Azure Blob Storage and local directories.
+//! - [`layout`] and [`manifest`]: the names of a partition's objects, and the index of its segments.
+//! - [`tier`]: uploads, retention, compaction and reads of tiered segments.
+//! - [`catalog`]: restore points, from which a new cluster can be created.
+//!
+//! # Invariants
+//!
+//! - A manifest changes only by compare-and-swap, and never to a lower leader epoch (rule 16).
+//! - Only committed records are uploaded, and no segment is overwritten (rule 17).
+//! - A local record is deleted only after the manifest lists its copy (rule 18).
+//! - A segment is deleted only after a manifest has retired it and no restore point needs it (rules 19 and
+//!   23).
+//! - Another cluster's objects are only read (rule 21).
 
 pub mod bucket;
 mod buffers;

@@ -1,5 +1,5 @@
-//! The manifest of a partition: the one truth about what the bucket has of it, and its legal changes. Pure, but for
-//! [`Manifest::read`].
+//! A partition's manifest, which is the source of truth for its records in the bucket, and the valid changes
+//! to it. Only [`Manifest::read`] does I/O.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -12,17 +12,20 @@ use crate::{
 
 /// A manifest of a higher format is neither read nor replaced.
 const FORMAT: u32 = 1;
-/// The leader epoch of every record that comes from an origin: the epochs of another cluster mean nothing here.
+/// The leader epoch of all records from an origin, because another cluster's epochs are meaningless here.
 pub const BORROWED_EPOCH: i32 = 0;
 
-/// What the bucket has of one partition.
+/// The index of one partition's segments in the bucket.
+///
+/// A *borrowed* segment is read in place from an *origin*: the cluster that this one was restored or copied
+/// from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
     format: u32,
-    /// Leader epoch of the broker that wrote it: a leader of a lower one may not (rule 16).
+    /// Leader epoch of the last writer. A leader with a lower epoch must not write (rule 16).
     pub leader_epoch: i32,
-    /// Counts replacements. Buckets tell versions apart by content, so no two may be the same.
+    /// Number of writes. Buckets derive versions from the content, so no two writes may be identical.
     pub sequence: u64,
     /// Version of the partition's remote state when this was written; 0 if it had none or an earlier release wrote this.
     #[serde(default)]
@@ -36,16 +39,17 @@ pub struct Manifest {
     pub(crate) baseline_end: Option<i64>,
     /// The log start offset.
     pub start: i64,
-    /// Records below have been compacted.
+    /// The offset below which records have been compacted.
     pub cleaned_to: i64,
-    /// In the order of their offsets. Offsets between two of them have no records.
+    /// The segments in offset order. Gaps between them contain no records.
     pub segments: Vec<Segment>,
     /// Leader epochs, each with its first offset.
     pub epochs: Vec<(i32, i64)>,
-    /// Where borrowed segments lie.
+    /// The locations of borrowed segments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Place>,
-    /// Objects that no manifest will name again, each with the time from which on it may be deleted, ms (rule 19).
+    /// Objects that no manifest will list again, each with its earliest deletion time in milliseconds (rule
+    /// 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
 }
@@ -54,23 +58,23 @@ pub struct Manifest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Segment {
-    /// Its name.
+    /// The object's name.
     pub id: ObjectId,
     /// The first offset that is served from it.
     pub start: i64,
-    /// The offset behind the last one that is served from it.
+    /// The offset after the last one that is served from it.
     pub end: i64,
     /// Bytes of its batches.
     pub bytes: u64,
-    /// Bytes of the index that follows them.
+    /// Size in bytes of the index, which follows the batches.
     pub index_bytes: u32,
-    /// Bytes of the producers that follow that.
+    /// Size in bytes of the producer snapshot, which follows the index.
     pub producer_bytes: u32,
     /// The largest timestamp of its records, -1 for none.
     pub newest_ms: i64,
-    /// When its last record came to the bucket.
+    /// The time at which its last record was uploaded.
     pub copied_ms: i64,
-    /// Which of the manifest's origins it belongs to; none for this cluster's own.
+    /// The index into the manifest's `origins`; `None` for this cluster's own segments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<u16>,
 }
@@ -81,19 +85,19 @@ pub struct Segment {
 pub struct Place {
     /// The bucket and its prefix.
     pub url: String,
-    /// The topic's id there.
+    /// The topic ID in that cluster.
     pub topic_id: Uuid,
 }
 
 impl Segment {
-    /// The time that retention goes by.
+    /// Returns the timestamp that retention is based on.
     pub fn retained_from_ms(&self) -> i64 {
         if self.newest_ms < 0 { self.copied_ms } else { self.newest_ms }
     }
 }
 
 impl Manifest {
-    /// Of a partition that begins at `start` and has nothing in the bucket.
+    /// Returns the manifest of a partition that starts at `start` and has no segments in the bucket.
     pub fn empty(start: i64) -> Manifest {
         Manifest {
             format: FORMAT,
@@ -111,10 +115,10 @@ impl Manifest {
         }
     }
 
-    /// The manifest of a partition, if it has one.
+    /// Reads the manifest of a partition, if it has one.
     ///
     /// # Errors
-    /// The bucket does not answer, or what it has is no manifest.
+    /// The request failed, or the manifest is invalid.
     pub async fn read(
         bucket: &Bucket,
         folder: PartitionFolder,
@@ -130,20 +134,20 @@ impl Manifest {
         }
     }
 
-    /// Reads what [`Manifest::encode`] wrote.
+    /// Parses and validates the output of [`Manifest::encode`].
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the bytes are not a valid manifest.
     pub fn decode(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: Manifest = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if manifest.format > FORMAT {
-            return Err(format!("it has format {}, which only a later release knows", manifest.format));
+            return Err(format!("it has format {}, which needs a later release", manifest.format));
         }
         let mut end = 0;
         for segment in &manifest.segments {
             let has_place = segment.origin.is_none_or(|origin| usize::from(origin) < manifest.origins.len());
             if segment.start < end || segment.end <= segment.start.max(manifest.start) || !has_place {
-                return Err(format!("segment {} does not fit in", segment.id));
+                return Err(format!("segment {} has an invalid offset range or origin", segment.id));
             }
             end = segment.end;
         }
@@ -153,13 +157,13 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// As it is kept in the bucket.
+    /// Serializes the manifest as it is stored in the bucket.
     pub fn encode(&self) -> Vec<u8> {
-        // Numbers, texts and lists of them cannot fail.
+        // Serializing numbers, strings and lists cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// The offset behind the last record.
+    /// Returns the offset after the last record.
     pub fn end(&self) -> i64 {
         self.segments.last().map_or(self.start, |last| last.end)
     }
@@ -169,29 +173,31 @@ impl Manifest {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
 
-    /// Where it ended at that time, ms. Never within what has been compacted since: keys would be missing.
+    /// Returns the manifest's end offset as of `moment_ms`. It is never inside the range compacted since,
+    /// because keys would be missing.
     pub fn end_at(&self, moment_ms: i64) -> i64 {
         let there = self.segments.iter().take_while(|segment| segment.copied_ms <= moment_ms).last();
         there.map_or(self.start, |last| last.end).max(self.cleaned_to).min(self.end())
     }
 
-    /// Bytes of all batches.
+    /// Returns the total size of all batches, in bytes.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
     }
 
-    /// The segments that end above `offset`.
+    /// Returns the segments that end above `offset`.
     pub fn segments_from(&self, offset: i64) -> &[Segment] {
         let first = self.segments.partition_point(|segment| segment.end <= offset);
         self.segments.get(first..).unwrap_or_default()
     }
 
-    /// The leader epoch that wrote `offset`.
+    /// Returns the leader epoch in which `offset` was written.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.epochs.iter().take_while(|(_, start)| *start <= offset).last().map(|(epoch, _)| *epoch)
     }
 
-    /// The greatest leader epoch up to `epoch`, and where it ends; none where no later one is known.
+    /// Returns the largest leader epoch that is at most `epoch`, and its end offset. Returns `None` if no
+    /// later epoch is known.
     pub fn epoch_end(&self, epoch: i32) -> Option<(i32, i64)> {
         let later = self.epochs.iter().position(|(known, _)| *known > epoch)?;
         let floor =
@@ -199,13 +205,13 @@ impl Manifest {
         self.epochs.get(later).map(|(_, start)| (floor, self.start.max(*start)))
     }
 
-    /// The objects that it names, be it as retired.
+    /// Returns all objects that the manifest lists, including retired ones.
     pub fn known_objects(&self) -> std::collections::HashSet<ObjectId> {
         let retired = self.retired.iter().map(|(id, _)| *id);
         self.segments.iter().map(|segment| segment.id).chain(retired).collect()
     }
 
-    /// Adds a segment behind all others, with the leader epochs that wrote it.
+    /// Appends a segment, with the leader epochs of its records.
     pub fn push(&mut self, segment: Segment, epochs: &[(i32, i64)]) {
         if self.segments.is_empty() {
             self.start = self.start.max(segment.start);
@@ -219,7 +225,7 @@ impl Manifest {
         self.segments.push(segment);
     }
 
-    /// Lets the records below `offset` go. Their objects may be deleted from `delete_at_ms` on.
+    /// Removes the records below `offset`. Their objects may be deleted from `delete_at_ms` on.
     pub fn raise_start(&mut self, offset: i64, delete_at_ms: i64) {
         self.start = self.start.max(offset);
         let start = self.start;
@@ -228,7 +234,7 @@ impl Manifest {
         self.epochs.drain(..begun.saturating_sub(1));
     }
 
-    /// Lets the records from `offset` on go.
+    /// Truncates the manifest at `offset`.
     pub fn cut(&mut self, offset: i64, delete_at_ms: i64) {
         let start = self.start;
         self.retire_where(|segment| segment.start.max(start) >= offset, delete_at_ms);
@@ -246,7 +252,7 @@ impl Manifest {
         self.start = start;
     }
 
-    /// Puts a compacted segment in the place of those that it was made of.
+    /// Replaces the source segments of a compacted segment with that segment.
     pub fn replace(&mut self, cleaned: Segment, delete_at_ms: i64) {
         self.retire_where(|old| old.start >= cleaned.start && old.end <= cleaned.end, delete_at_ms);
         let at = self.segments.partition_point(|segment| segment.start < cleaned.start);
@@ -254,13 +260,14 @@ impl Manifest {
     }
 
     fn retire_where(&mut self, goes: impl Fn(&Segment) -> bool, delete_at_ms: i64) {
-        // What belongs to another cluster is never deleted (rule 21).
+        // Another cluster's objects are never deleted (rule 21).
         let own = self.segments.iter().filter(|segment| segment.origin.is_none() && goes(segment));
         self.retired.extend(own.map(|segment| (segment.id, delete_at_ms)));
         self.segments.retain(|segment| !goes(segment));
     }
 
-    /// The first manifest of a partition that begins with what `theirs`, which lies at `place`, has below `end`.
+    /// Returns the first manifest of a partition that borrows the records below `end` from `theirs`, the
+    /// manifest at `place`.
     pub fn borrowed(theirs: &Manifest, place: &Place, end: i64) -> Manifest {
         let end = end.clamp(0, theirs.end().max(0));
         let mut manifest = Manifest::empty(theirs.start.min(end));
@@ -270,7 +277,8 @@ impl Manifest {
         manifest
     }
 
-    /// Takes what is borrowed from `place` anew, from what that has now: its owner has compacted or deleted some of it.
+    /// Updates the segments borrowed from `place` from its current manifest, after the origin has compacted
+    /// or deleted some.
     pub fn borrow_anew(&mut self, theirs: &Manifest, place: &Place) {
         let origin =
             self.origins.iter().position(|known| known == place).and_then(|at| u16::try_from(at).ok());
@@ -290,7 +298,7 @@ impl Manifest {
         self.segments = segments;
     }
 
-    /// The segments of `theirs` within `offsets`, as this manifest names them.
+    /// Returns the segments of `theirs` within `offsets` as borrowed segments, and registers their origins.
     fn borrow(&mut self, theirs: &Manifest, place: &Place, offsets: std::ops::Range<i64>) -> Vec<Segment> {
         let from = offsets.start.max(theirs.start);
         let mut segments = Vec::new();

@@ -1,5 +1,5 @@
-//! Threads of their own for what goes to and comes from the bucket. A connection of a client then never waits behind megabytes
-//! that are verified or encrypted, and the system tells what the bucket costs.
+//! A dedicated runtime for bucket transfers. Client connections then never wait while megabytes are
+//! checksummed or encrypted, and the CPU cost of the bucket is visible by thread name.
 
 use std::sync::OnceLock;
 
@@ -9,12 +9,13 @@ use tokio::{
 };
 use tracing::warn;
 
-/// So many keep a network of several GB/s busy.
+/// Maximum number of worker threads, enough to saturate a network of several GB/s.
 const MOST_WORKERS: usize = 4;
 
 static OWN: OnceLock<Option<Runtime>> = OnceLock::new();
 
-/// Starts them for as long as the process lives, with room for so many more that wait for a disk. The first call counts.
+/// Starts the runtime for the rest of the process, with up to `waiting` blocking threads for disk I/O. Later
+/// calls do nothing.
 pub fn start(waiting: usize) {
     OWN.get_or_init(|| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -24,12 +25,12 @@ pub fn start(waiting: usize) {
             .thread_name("milena-bucket")
             .enable_all()
             .build()
-            .inspect_err(|error| warn!(%error, "the bucket gets no threads of its own"))
+            .inspect_err(|error| warn!(%error, "failed to start the bucket threads; using the main runtime"))
             .ok()
     });
 }
 
-/// Runs a task on these threads; where they were not started, on those of the caller.
+/// Spawns a task on this runtime, or on the caller's if it was not started.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let own = OWN.get().and_then(Option::as_ref);
     own.map_or_else(tokio::runtime::Handle::current, |own| own.handle().clone()).spawn(task)

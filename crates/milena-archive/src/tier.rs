@@ -1,7 +1,8 @@
-//! Tiered storage: the sealed segments of a partition as objects, and reading them back.
+//! Tiered storage: uploads the sealed segments of a partition to the bucket, and reads them back.
 //!
-//! A broker with a bucket has one [`Archive`], and an [`ArchivedLog`] for each replica. While it leads a partition, a [`Keeper`]
-//! copies, expires and compacts, and shows each manifest to readers. The log on disk stays an ordinary one that begins later.
+//! A broker with a bucket has one [`Archive`], and an [`ArchivedLog`] for each replica. On the leader, a
+//! [`Keeper`] uploads, expires and compacts segments, and publishes each manifest to readers. The local log
+//! stays an ordinary log with a later start offset.
 
 mod archive;
 mod cache;
@@ -33,7 +34,7 @@ pub use plan::{Backlog, Policy};
 pub use read::{Located, Wanted};
 pub use state::{RemoteTracker, discards_remote_data};
 
-/// Does what waits for the disk or takes long, while other threads serve connections.
+/// Runs blocking or CPU-heavy work without stalling the runtime's other tasks.
 fn aside<T>(work: impl FnOnce() -> T) -> T {
     use tokio::runtime::{Handle, RuntimeFlavor};
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {

@@ -1,5 +1,8 @@
-//! A cluster that is a copy: its topics and users go with it, and its brokers have to know whether it is deleted when they are
-//! stopped. By then Kubernetes has taken their rights away, so they watch for it.
+//! Support for a cluster that is a copy of another (`spec.copyOf`).
+//!
+//! A copy's topics and users are deleted with it, and a stopping broker must know whether the copy was
+//! deleted. Kubernetes has revoked the broker's RBAC permissions by then, so the broker watches the
+//! KafkaCluster in advance.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,22 +20,22 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{Kubernetes, watches::events};
 
-/// How long the API server is waited for, at the start and at the stop.
+/// Timeout for the API server, at startup and at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The KafkaCluster, where it owns the objects that brokers make.
+/// The owner reference for objects that brokers create. Set only if the KafkaCluster is a copy.
 pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
-/// What has become of the KafkaCluster.
+/// Deletion state of the KafkaCluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Lives,
     Deleted,
-    /// Deleted with `--cascade=orphan`: its brokers and records are to stay.
+    /// Deleted with `--cascade=orphan`, so its brokers and records must be kept.
     Orphaned,
 }
 
-/// Knows whether the KafkaCluster of a copy is deleted.
+/// Tracks whether the KafkaCluster of a copy has been deleted.
 pub struct CopyWatch {
     client: Client,
     namespace: String,
@@ -42,7 +45,8 @@ pub struct CopyWatch {
 }
 
 impl Kubernetes {
-    /// From now on the KafkaCluster of that name owns the topics and users that this broker makes, and is watched for its end.
+    /// Watches the named KafkaCluster for deletion, and makes it the owner of the topics and users that this
+    /// broker creates.
     pub async fn watch_copy(&self, cluster: &str) -> CopyWatch {
         let api = Api::namespaced(self.client.clone(), &self.namespace);
         let mut events = events::<Guarded<KafkaCluster>>(
@@ -66,7 +70,7 @@ impl Kubernetes {
                 let fate = match before {
                     Some(Fate::Deleted) => Fate::Deleted,
                     _ if cluster.finalizers().iter().any(|name| name == "orphan") => Fate::Orphaned,
-                    // Until another copy takes the brokers over.
+                    // The brokers stay orphaned until another copy adopts them.
                     Some(Fate::Orphaned) if goes || !is_copy => Fate::Orphaned,
                     Some(Fate::Lives) if is_another => Fate::Deleted,
                     _ if goes => Fate::Deleted,
@@ -89,7 +93,8 @@ impl Kubernetes {
 }
 
 impl CopyWatch {
-    /// Whether the KafkaCluster was seen to go, or its namespace goes: there pods are deleted before all else. In doubt it stays.
+    /// Returns whether the KafkaCluster was deleted or its namespace is terminating, which deletes the pods
+    /// first. Returns false if in doubt.
     pub async fn is_deleted(&self) -> bool {
         let fate = *self.fate.borrow();
         if let Some(fate @ (Fate::Deleted | Fate::Orphaned)) = fate {
@@ -100,7 +105,8 @@ impl CopyWatch {
         if let Ok(Ok(None)) = timeout(TIMEOUT, clusters.get_opt(&self.cluster)).await {
             return true;
         }
-        // Brokers may not read namespaces; one that goes says so to whoever would make something in it.
+        // Brokers may not read namespaces, but a terminating namespace rejects a create request with a
+        // distinct cause.
         let metadata = ObjectMeta { generate_name: Some("milena-".to_owned()), ..ObjectMeta::default() };
         let (lease, dry_run) =
             (Lease { metadata, spec: None }, PostParams { dry_run: true, field_manager: None });

@@ -1,4 +1,5 @@
-//! Elections that Kafka clients ask for: written into the KafkaTopic's annotation, held and taken away by the operator.
+//! Leader elections requested by Kafka clients. The broker writes them to an annotation of the KafkaTopic;
+//! the operator runs and removes them.
 
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
@@ -13,16 +14,16 @@ use uuid::Uuid;
 use super::topics::{Merge, Topics};
 
 impl Topics {
-    /// Asks the operator for elections in a topic, beside those that it is asked for already.
+    /// Adds elections to those that are pending for a topic.
     ///
     /// # Errors
-    /// POLICY_VIOLATION where it is asked for too many, else as [`Topics::create`].
+    /// `POLICY_VIOLATION` if too many are pending, otherwise as for [`Topics::create`].
     pub async fn elect(&self, id: Uuid, wishes: &[Wish]) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let all = with_those_before(topic, wishes);
             if all.len() > MAX_WISHES {
                 let message =
-                    format!("{} elections are asked for in one topic; {MAX_WISHES} can be", all.len());
+                    format!("{} elections are requested for one topic; the limit is {MAX_WISHES}", all.len());
                 return Err(Refusal::new(ResponseError::PolicyViolation, message));
             }
             Ok(Some(Merge::Annotations(json!({ names::ELECT_LEADERS: all.join(",") }))))
@@ -31,7 +32,8 @@ impl Topics {
     }
 }
 
-/// These elections, and those of other partitions that stand there, as they were written: the operator knows which were held.
+/// Returns the new elections plus the pending elections of other partitions. Pending entries are copied
+/// verbatim, so that the operator recognizes those it has already run.
 fn with_those_before(topic: &KafkaTopic, wishes: &[Wish]) -> Vec<String> {
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));

@@ -1,4 +1,4 @@
-//! Follows the watches, and shows the broker each new picture once it is remembered on disk.
+//! Applies watch events, and publishes each new metadata image after it has been cached on disk.
 
 mod members;
 mod registrar;
@@ -35,44 +35,45 @@ use super::{
 use members::Members;
 use registrar::Registrar;
 
-/// A start waits so long for the API server before it goes by what is remembered.
+/// Time that startup waits for the API server before it falls back to the cached metadata.
 const FIRST_PICTURE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Two pictures lie so far apart at least: what comes together is shown together.
+/// Minimum interval between two images, so that a burst of changes is published as one.
 const MIN_PICTURE_INTERVAL: Duration = Duration::from_millis(10);
-/// Most changes that are taken in at a time.
+/// Maximum number of changes applied per iteration.
 const BATCH: usize = 1024;
-/// What could not be kept on disk is tried again after so long.
+/// Delay before a failed write of the cache is retried.
 const REMEMBER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Follows one cluster.
+/// The task that publishes the metadata images of one cluster.
 pub struct Follower {
-    /// What is seen.
+    /// Builds images from watch events.
     pub picture: Picture,
-    /// What was seen.
+    /// The on-disk cache of the newest metadata.
     pub memory: Memory,
-    /// Who was seen.
+    /// The on-disk cache of users.
     pub known_users: Option<KnownUsers>,
-    /// The plans of mirrors that are acted on.
+    /// The mirror plans in effect.
     pub plans: KnownPlans,
-    /// Where pictures are shown.
+    /// The channel on which images are published.
     pub images: watch::Sender<Arc<ClusterImage>>,
     /// How far each watch has been applied to the published image.
     pub versions: watch::Sender<Versions>,
-    /// Told of what was shown and is older than what is remembered.
+    /// Reports partitions whose state in the API server is older than the cached state.
     pub reporter: Reporter,
-    /// What the start found, until the Lease has shown that it is no snapshot: the API server was away then.
+    /// What startup found on the volumes, if it could not be checked against the Lease because the API server
+    /// was down.
     pub unchecked: Option<Found>,
     /// Whether replicated partitions must wait until this process holds the Lease. Without a witness, only the Lease can tell
     /// a later start that this process has acknowledged records (rule 3).
     pub needs_lease: bool,
     /// Whether the KafkaCluster needs users and Secrets. The watches keep it up to date.
     pub needs_users: Arc<AtomicBool>,
-    /// Told once the first picture is shown.
+    /// Notified when the first image is published.
     pub first: Option<oneshot::Sender<()>>,
 }
 
 impl Follower {
-    /// Follows for ever. `client` watches, `writer` registers this broker among the members.
+    /// Runs forever. `client` is for watches, and `writer` registers this broker as a cluster member.
     pub async fn run(
         mut self,
         client: Client,
@@ -98,7 +99,7 @@ impl Follower {
                     let Some(chunk) = chunk else { return };
                     let gone_back = registered.borrow().restores;
                     if gone_back != restores {
-                        // Before anything is taken in that is listed anew.
+                        // Reset before any object of the new lists is applied.
                         (restores, seen) = (gone_back, None);
                         self.picture.list_anew();
                     }
@@ -130,7 +131,7 @@ impl Follower {
             if let Some(found) = self.unchecked {
                 let Some(left) = left_behind(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
-                    // The registration finds the same, and ends this life.
+                    // The Lease thread reaches the same conclusion and ends this incarnation.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }
@@ -166,7 +167,7 @@ impl Follower {
         self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))
     }
 
-    /// Goes by what is remembered, if nothing was seen yet and there is something.
+    /// Publishes the cached metadata, if there is any and no image has been published yet.
     fn go_by_memory(&mut self, broker: i32) {
         if self.first.is_none() {
             return;
@@ -180,7 +181,7 @@ impl Follower {
             Some(image) => {
                 warn!(
                     topics = image.topics.len(),
-                    "the API server is not reached: going by what this broker knew before it stopped"
+                    "the API server is unreachable; starting from cached metadata"
                 );
                 let with_users = |known: &KnownUsers| Arc::new(known.add_to(&image));
                 self.show(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
@@ -193,9 +194,9 @@ impl Follower {
     fn show(&mut self, image: Arc<ClusterImage>) {
         let image = block_in_place(|| self.plans.admit(image));
         if let Some(first) = self.first.take() {
-            info!(topics = image.topics.len(), brokers = image.brokers.len(), "the cluster is known");
+            info!(topics = image.topics.len(), brokers = image.brokers.len(), "loaded cluster metadata");
             self.images.send_replace(image);
-            // The receiver is gone where the start was given up.
+            // The receiver is gone if startup was canceled.
             let _ = first.send(());
         } else {
             self.images.send_replace(image);
@@ -203,7 +204,7 @@ impl Follower {
     }
 }
 
-/// Whether two pictures differ, by what they share: no cost for what did not change.
+/// Returns whether two images differ. Compares pointers, so unchanged parts cost nothing.
 fn differ(one: &ClusterImage, other: &ClusterImage) -> bool {
     !(one.topics.ptr_eq(&other.topics)
         && one.brokers.ptr_eq(&other.brokers)

@@ -1,4 +1,4 @@
-//! Which KafkaTopic object is which topic.
+//! Maps between KafkaTopic objects, topic IDs and topic names.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -10,7 +10,7 @@ use milena_control::mirrored::{Origin, read_annotations};
 use milena_crds::KafkaTopic;
 use uuid::Uuid;
 
-/// The KafkaTopics of this cluster, as the watch shows them.
+/// The KafkaTopics of this cluster, as delivered by the watch.
 #[derive(Debug, Default)]
 pub struct Index {
     objects: HashMap<String, Entry>,
@@ -18,29 +18,29 @@ pub struct Index {
     by_topic: BTreeSet<(Arc<str>, String)>,
 }
 
-/// What is kept of an object.
+/// The indexed fields of a KafkaTopic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Topic id.
+    /// Topic ID.
     pub id: Uuid,
-    /// The object's own uid: another one where it adopts the data of a missing topic.
+    /// The object's UID. It differs from the topic ID if the object adopted the data of a missing topic.
     pub uid: String,
-    /// Kafka's name.
+    /// Kafka topic name.
     pub topic: Arc<str>,
-    /// Counts the changes of the object's spec.
+    /// `metadata.generation`, which counts changes of the spec.
     generation: Option<i64>,
     /// The result of [`expected_partitions`], which changes with the status.
     partitions: i32,
-    /// Annotations change without the generation.
+    /// The mirror annotations, which can change without a new generation.
     mirrored: (Option<Arc<str>>, Option<Origin>),
 }
 
-/// What an object's change means.
+/// The effect of an update on the index.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Difference {
     /// Whether the topic is new, or its spec or its number of partitions has changed. Other changes of the status do not count.
     pub changed: bool,
-    /// The topic that the object was before.
+    /// ID of the topic that the object described before, if it no longer does.
     pub former: Option<Uuid>,
 }
 
@@ -53,7 +53,7 @@ pub fn expected_partitions(object: &KafkaTopic) -> i32 {
 }
 
 impl Index {
-    /// An object that is new or changed.
+    /// Adds or updates an object.
     pub fn apply(&mut self, object: &KafkaTopic) -> Difference {
         let name = object.name_any();
         let Some(id) = object.topic_id().filter(|id| self.may_have(object, &name, *id)) else {
@@ -79,7 +79,8 @@ impl Index {
         Difference { changed: true, former }
     }
 
-    /// An id that another object has goes to this one only once the operator says so: it may be a mere copy of that object.
+    /// Returns whether `object` may use `id`. If another object has the ID, the operator must confirm it in
+    /// the status, because this object may be a copy of the other.
     fn may_have(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
@@ -89,7 +90,7 @@ impl Index {
             || served.is_some_and(|status| status.topic_id == Some(id.to_string()))
     }
 
-    /// An object that is gone; answers the topic that it was, unless another object has that topic by now.
+    /// Removes an object. Returns the ID of its topic, unless another object has taken the topic over.
     pub fn remove(&mut self, name: &str) -> Option<Uuid> {
         let entry = self.objects.remove(name)?;
         self.by_topic.remove(&(entry.topic, name.to_owned()));
@@ -98,13 +99,13 @@ impl Index {
         Some(entry.id)
     }
 
-    /// The object of the topic of that id, and its name.
+    /// Returns the object name and the entry for a topic ID.
     pub fn by_id(&self, id: Uuid) -> Option<(String, Entry)> {
         let name = self.by_id.get(&id)?;
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
-    /// An object that claims a topic's name.
+    /// Returns the name of an object that claims the topic name.
     pub fn claims(&self, topic: &str) -> Option<&str> {
         let from = (Arc::from(topic), String::new());
         self.by_topic
@@ -183,7 +184,7 @@ mod tests {
         second.status =
             Some(KafkaTopicStatus { topic_id: Some(ID.into()), partitions: 1, ..Default::default() });
         assert!(index.apply(&second).changed);
-        assert_eq!(index.remove("first"), None, "its end is seen late");
+        assert_eq!(index.remove("first"), None, "its deletion arrives late");
         assert_eq!(index.by_id(id(ID)).unwrap().0, "second");
     }
 
@@ -196,7 +197,7 @@ mod tests {
         adopting.annotations_mut().insert(names::TOPIC_ID.to_owned(), ID.to_owned());
         index.apply(&adopting);
         assert_eq!(index.by_id(id(ID)).unwrap().1.uid, OTHER);
-        // An annotation that is no id says nothing of which topic it is.
+        // An annotation that is not a valid ID identifies no topic.
         adopting.annotations_mut().insert(names::TOPIC_ID.to_owned(), "x".to_owned());
         assert_eq!(index.apply(&adopting), Difference { changed: false, former: Some(id(ID)) });
     }

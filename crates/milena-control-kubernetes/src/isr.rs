@@ -1,5 +1,7 @@
-//! Changes of the ISR, written into KafkaPartitions objects: one JSON Patch an object, which tests and replaces the
-//! texts of the partitions that change and leaves their neighbours alone (rule 1). Leaders write remote states there, too.
+//! Writes ISR changes and remote states to KafkaPartitions objects.
+//!
+//! ISR changes take one JSON Patch per object. It tests and replaces the state strings of the changed
+//! partitions and leaves the other partitions alone (rule 1).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -26,14 +28,15 @@ use tracing::{debug, warn};
 
 use super::{MANAGER, place::Place, refusal::Failure};
 
-/// A read is given up after so long, and a write unless writes are slow; what a write has done is not known then.
+/// Timeout for reads, and for writes unless writes have been slow. The outcome of a write that timed out is
+/// unknown.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// So often changes of one object are written together, without those that were in the way the last time.
+/// Maximum number of attempts per object. Each retry omits the changes that conflicted.
 const ROUNDS: u32 = 4;
-/// Objects that are written at a time: what the first ones hold goes on while the last ones wait.
+/// Number of objects written concurrently. Partitions in the first objects can proceed while the others wait.
 const AT_A_TIME: usize = 4;
 
-/// In which object each partition's state lies.
+/// Maps each partition to the KafkaPartitions object that holds its state.
 #[derive(Debug, Default)]
 pub struct Objects {
     of: HashMap<PartitionKey, Arc<str>>,
@@ -41,7 +44,7 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// An object that is new or changed.
+    /// Adds or updates an object.
     pub fn apply(&mut self, object: &KafkaPartitions) {
         let name: Arc<str> = Arc::from(object.name_any());
         let keys: Vec<PartitionKey> =
@@ -54,7 +57,7 @@ impl Objects {
         self.keys.insert(name, keys);
     }
 
-    /// An object that is gone.
+    /// Removes an object.
     pub fn remove(&mut self, name: &str) {
         for key in self.keys.remove(name).unwrap_or_default() {
             if self.of.get(&key).is_some_and(|object| **object == *name) {
@@ -64,7 +67,7 @@ impl Objects {
     }
 }
 
-/// Writes changes of the ISR.
+/// Writes ISR changes.
 pub struct Isr {
     broker: i32,
     api: Api<KafkaPartitions>,
@@ -73,15 +76,15 @@ pub struct Isr {
 }
 
 impl Isr {
-    /// Of the objects of this broker's cluster; `objects` is kept in line with a watch.
+    /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
     pub fn new(client: Client, place: &Place, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
         Isr { broker: place.broker, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) }
     }
 
-    /// Makes the changes, and answers how each attempt has ended, object by object.
+    /// Writes the changes, and reports their outcomes to `answered` as each object completes.
     pub async fn change(&self, changes: &[IsrChange], mut answered: Answered<'_>) {
-        // A partition whose object is not known has been deleted, or is not seen yet.
+        // A partition without a known object was deleted, or the watch has not delivered it yet.
         let mut unknown = Vec::new();
         let mut by_object: BTreeMap<Arc<str>, Vec<usize>> = BTreeMap::new();
         {
@@ -158,7 +161,7 @@ impl Isr {
                 outcomes.extend(left.into_iter().map(|index| (index, together)));
                 return outcomes;
             }
-            // Some of them are in the way of the others.
+            // One conflicting change fails the whole patch, so find the changes that still apply.
             let Ok(Ok(there)) = timeout(ISR_REQUEST_TIMEOUT, self.api.get(object)).await else { break };
             let (stand, fall) = left
                 .into_iter()
@@ -170,7 +173,7 @@ impl Isr {
                 return outcomes;
             }
         }
-        // To be tried again: what stands is as they expect it, as far as is known.
+        // The remaining changes are not known to conflict, so the caller retries them.
         outcomes.extend(left.into_iter().map(|index| (index, Outcome::Unknown)));
         outcomes
     }
@@ -179,39 +182,41 @@ impl Isr {
         let Ok(operations) = serde_json::from_value(operations(changes)) else { return Outcome::Unknown };
         let patch: Patch<()> = Patch::Json(operations);
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-        // The watch brings the object; the API server need not write it out here, too.
+        // The watch delivers the object, so the response needs only metadata.
         let answer = match self.patience.wait_for(self.api.patch_metadata(object, &parameters, &patch)).await
         {
             Some(answer) => answer.map(|_| ()).map_err(Failure::from),
-            None => Err(Failure::Unknown("nothing came in time".to_owned())),
+            None => Err(Failure::Unknown("the request timed out".to_owned())),
         };
         match answer {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
                 if matches!(status.code, 401 | 403) {
-                    warn!(object, message = status.message, "in-sync replicas cannot be changed");
+                    warn!(object, message = status.message, "the API server denied an ISR change; check the brokers' Role");
                 }
-                debug!(object, code = status.code, message = status.message, "others were faster");
+                debug!(object, code = status.code, message = status.message, "ISR change rejected as a conflict");
                 Outcome::Conflict
             }
             Err(Failure::Unreachable(why) | Failure::Unknown(why)) => {
-                debug!(object, why, "it is not known whether in-sync replicas have changed");
+                debug!(object, why, "outcome of the ISR change is unknown");
                 Outcome::Unknown
             }
         }
     }
 }
 
-/// With which of so many objects a broker begins. After another one's death all the leaders write the same objects, and one
-/// that is in another's way makes the API server do it again: each begins elsewhere, wherever the others are.
+/// Returns the index of the object that a broker writes first.
+///
+/// After a broker dies, all leaders write the same objects, and concurrent writes to one object make the API
+/// server retry. Each broker therefore starts at a different object.
 fn begins_at(broker: i32, objects: usize) -> usize {
-    // Multiples of the golden ratio lie apart from each other however many there are.
+    // Multiples of the golden ratio are spread evenly for any number of brokers.
     let turn = u64::from(broker.unsigned_abs()).wrapping_mul(0x9e37_79b9) & 0xffff_ffff;
     let objects = u64::try_from(objects).unwrap_or(0);
     usize::try_from(turn.saturating_mul(objects) >> 32).unwrap_or(0)
 }
 
-/// Whether the object has the state that a change was made on.
+/// Returns whether the object still has the state that the change is based on.
 fn is_there(object: &KafkaPartitions, change: &IsrChange) -> bool {
     let text = object.spec.partitions.get(&change.key.to_string());
     text.is_some_and(|text| *text == change.change.old.to_string())
@@ -265,7 +270,7 @@ mod tests {
         assert_eq!(begins_at(7, 0), 0);
     }
 
-    /// An API server that refuses a patch and then says nothing more.
+    /// The API server rejects a patch and then hangs.
     #[tokio::test(start_paused = true)]
     async fn a_server_that_vanishes_leaves_changes_unknown() {
         use kube::client::Body;
@@ -286,7 +291,7 @@ mod tests {
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });
         let mut ended = Vec::new();
         let answered = Box::new(|_, outcome| ended.push(outcome));
-        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, answered)).await.expect("it is given up");
+        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, answered)).await.expect("the change times out");
         assert_eq!(ended, [Outcome::Unknown; 2]);
     }
 

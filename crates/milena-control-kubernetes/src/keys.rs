@@ -1,6 +1,8 @@
-//! Which key a life of this broker has: a new one, and its Lease says so. A start without the API server could tell nobody, so
-//! it goes on with the key of the last life, by which the others know this broker. That lies in its log directories, where
-//! whoever could read it could read all records, too.
+//! The broker's key pair for the internal protocol.
+//!
+//! Each incarnation generates a new key and publishes it in its Lease. A broker that starts without the API
+//! server cannot publish a key, so it reuses the previous one, which its peers know. The key is stored in the
+//! log directories: anyone who can read it there can also read all records.
 
 use std::{
     fs::{self, OpenOptions, Permissions},
@@ -15,13 +17,13 @@ use tracing::warn;
 
 /// Name of the file in a log directory.
 const NAME: &str = "internal-key";
-/// It is read by its owner alone.
+/// File mode: accessible to the owner only.
 const MODE: u32 = 0o600;
 
-/// The key of this life. `reached`: whether the API server answers.
+/// Returns the key of this incarnation. `reached` is whether the API server is reachable.
 ///
 /// # Errors
-/// The system has no random numbers.
+/// The system's random number generator failed.
 pub fn of_this_life(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair> {
     let files = || dirs.in_service().map(|dir| dir.path().join(NAME));
     let former = || files().find_map(|file| KeyPair::from_pkcs8(&fs::read(file).ok()?).ok());
@@ -33,18 +35,18 @@ pub fn of_this_life(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair>
         if let Err(error) = write(&file, key.to_pkcs8()) {
             warn!(
                 file = %file.display(), %error,
-                "the key is not kept: after a start without the API server the other brokers will not know this one"
+                "failed to save the internal key; other brokers will reject this one if it restarts while the API server is down"
             );
         }
     }
     Ok(key)
 }
 
-/// What a crash leaves is the old file or the new one, or, after a power cut, one without a key.
+/// Replaces the file atomically. After a power loss it may be empty, because it is not synced.
 fn write(file: &Path, bytes: &[u8]) -> io::Result<()> {
     let draft = file.with_extension("new");
     let mut open = OpenOptions::new().write(true).create(true).truncate(true).mode(MODE).open(&draft)?;
-    // One that was there had its own.
+    // `mode` does not apply to a file that already exists.
     open.set_permissions(Permissions::from_mode(MODE))?;
     open.write_all(bytes)?;
     fs::rename(&draft, file)

@@ -1,5 +1,5 @@
-//! Users as this broker saw them last, in a file that nobody else may read: one that starts while the API server is away lets
-//! in whom it knew, with the rights that they had.
+//! Caches the last known users in a private file, so that a broker that starts while the API server is down
+//! can still authenticate them and enforce their ACLs.
 
 use std::{
     io,
@@ -24,10 +24,10 @@ use tracing::warn;
 const FILE: &str = "last-known-users";
 /// Largest file that is read, in bytes.
 const MAX_BYTES: u64 = 256 * 1024 * 1024;
-/// The file is written so often at most: users may change by the thousand.
+/// Minimum interval between writes of the file, because thousands of users may change in a burst.
 const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The file.
+/// The path of the cache file.
 #[derive(Clone, Debug)]
 pub struct KnownUsers(PathBuf);
 
@@ -39,15 +39,15 @@ struct Content {
 }
 
 impl KnownUsers {
-    /// The file in that log directory.
+    /// Returns the cache in the given log directory.
     pub fn of(dir: &Path) -> KnownUsers {
         KnownUsers(dir.join(FILE))
     }
 
-    /// The picture with the users that were known; who needs no rights is in it already.
+    /// Returns the image with the cached users added. The image already has the super users.
     pub fn add_to(&self, image: &ClusterImage) -> ClusterImage {
         let content = self.read().unwrap_or_else(|error| {
-            warn!(path = %self.0.display(), %error, "the users that this broker knew cannot be read");
+            warn!(path = %self.0.display(), %error, "failed to read the cached users");
             Content::default()
         });
         let mut users = Users { quotas: Arc::new(content.quotas), ..image.users.as_ref().clone() };
@@ -63,7 +63,7 @@ impl KnownUsers {
         Ok(found.map(|found| serde_json::from_slice(&found)).transpose()?.unwrap_or_default())
     }
 
-    /// Keeps the file in line with what the API server shows, for ever.
+    /// Updates the file whenever the users change, until the channel closes.
     pub async fn follow(self, mut images: watch::Receiver<Arc<ClusterImage>>) {
         let mut kept = Arc::<Users>::default();
         loop {
@@ -71,7 +71,7 @@ impl KnownUsers {
             if !users.from_memory && !Arc::ptr_eq(&users.users, &kept) {
                 kept = users.users.clone();
                 if let Err(error) = block_in_place(|| self.write(&kept)) {
-                    warn!(path = %self.0.display(), %error, "users are not kept for a start without the API server");
+                    warn!(path = %self.0.display(), %error, "failed to cache users for a restart without the API server");
                 }
             }
             let next = Instant::now() + MIN_USERS_FILE_INTERVAL;

@@ -1,7 +1,7 @@
-//! This broker's Lease: taken at the start, renewed every second, given back at a clean stop.
+//! This broker's Lease: acquired at startup, renewed every second, and released on a clean shutdown.
 //!
-//! A Lease is a hint to others and no fence: a broker that cannot renew goes on serving (rule 10). It has a thread of
-//! its own, because the threads that serve clients may all stand in a slow disk for longer than a Lease lasts.
+//! The Lease is a liveness hint, not a fence: a broker that cannot renew it keeps serving (rule 10). Renewal
+//! has its own thread, because a slow disk can block all request threads for longer than the Lease duration.
 
 pub mod record;
 pub mod snapshots;
@@ -41,30 +41,34 @@ use super::{
 use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, next_epoch};
 use snapshots::{Found, Snapshot, marked};
 
-/// How often the Lease is renewed.
+/// Interval between renewals.
 const PERIOD: Duration = Duration::from_secs(1);
-/// A read that takes longer is given up, and so is a write unless writes are slow.
+/// Timeout for reads, and for writes unless writes have been slow.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
-/// What is known of the registration.
+/// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Registered {
-    /// The broker epoch; none before the first registration of this life.
+    /// The broker epoch; `None` until this incarnation has registered.
     pub epoch: Option<i32>,
     /// Whether the last attempt to write the Lease succeeded.
     pub reachable: bool,
-    /// How often the API server showed an older version of the Lease than before: etcd was restored.
+    /// Number of times that the Lease's resourceVersion went backward, which means that etcd was restored.
     pub restores: u32,
-    /// The data directories were put back from a snapshot, or may have been.
+    /// Set if the data directories were, or may have been, restored from a snapshot.
     pub outdated: Option<Snapshot>,
 }
 
-/// Tells the operator, by the Lease, what this broker was shown and is older than what it remembers.
+/// Reports to the operator, through the Lease, partition states that are older than this broker's cached
+/// ones.
 pub struct Reporter(watch::Sender<LeaseReport>);
 
 impl Reporter {
-    /// What was shown, after so many restores, was compared with what is remembered: `older` is of these partitions.
-    /// Before that the Lease is neither taken nor renewed, so that no operator elects a broker before it has told.
+    /// Records that the API server's states were compared with the cache after `restores` etcd restores, and
+    /// that the partitions in `older` are stale.
+    ///
+    /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
+    /// has not reported yet.
     pub fn compared(&self, older: Offline, restores: u32) {
         self.0.send_if_modified(|report| {
             let new = LeaseReport { older, compared: Some(restores), ..report.clone() };
@@ -74,7 +78,7 @@ impl Reporter {
         });
     }
 
-    /// Deletions that are for good are named until they have come to their end.
+    /// Stops reporting the permanent deletions that have completed.
     pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
         self.0.send_if_modified(|report| {
             let before = report.deleted_for_good.0.len();
@@ -84,20 +88,21 @@ impl Reporter {
     }
 }
 
-/// The running registration. Dropped, it leaves the Lease to expire.
+/// A handle to the Lease thread. Dropping it leaves the Lease to expire.
 pub struct Registration {
     report: watch::Sender<LeaseReport>,
     state: watch::Receiver<Registered>,
-    /// What moves lack, for the next renewal: it is no reason for one.
+    /// Bytes that reassignments still have to copy. Sent with the next renewal; a change does not trigger
+    /// one.
     to_send: Arc<AtomicU64>,
 }
 
 impl Registration {
-    /// Begins to register and renew, on a thread of its own. `remembered`: the broker epoch of the last life; `dirs`: where
-    /// its data is.
+    /// Starts the thread that acquires and renews the Lease. `remembered` is the broker epoch of the previous
+    /// incarnation, and `dirs` are the log directories.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    /// The thread cannot be started.
     pub fn start(
         api_server: Access,
         life: Life,
@@ -116,45 +121,47 @@ impl Registration {
                         let keeper = Keeper::new(client, life, (remembered, dirs, found), states);
                         keeper.run(reports, &lacking).await;
                     }
-                    Err(error) => error!(%error, "no Lease: no client can be made for the API server"),
+                    Err(error) => error!(%error, "cannot acquire the Lease: failed to create an API server client"),
                 }
             });
         })?;
         Ok(Registration { report, state, to_send })
     }
 
-    /// What is known of the registration, and a signal at each change.
+    /// Subscribes to the registration state.
     pub fn state(&self) -> watch::Receiver<Registered> {
         self.state.clone()
     }
 
-    /// Tells the operator of older states.
+    /// Returns a handle for reporting stale partition states.
     pub fn reporter(&self) -> Reporter {
         Reporter(self.report.clone())
     }
 
-    /// Tells the operator that this broker wants to be rid of its leadership.
+    /// Asks the operator to move leadership away from this broker.
     pub fn drain(&self) {
         self.report.send_modify(|report| report.phase = Phase::Draining);
     }
 
-    /// Tells the operator which partitions others are to lead.
+    /// Reports the partitions that this broker cannot lead.
     pub fn cannot_serve(&self, offline: Offline) {
         self.report
             .send_if_modified(|report| std::mem::replace(&mut report.offline, offline.clone()) != offline);
     }
 
-    /// Tells the operator that a topic, deleted by the deletion of that KafkaTopic, is not to be kept.
+    /// Tells the operator to delete a topic permanently instead of soft-deleting it. `uid` identifies the
+    /// deleted KafkaTopic.
     pub fn delete_for_good(&self, topic: Uuid, uid: Uuid) {
         self.report.send_if_modified(|report| report.deleted_for_good.0.insert(topic, uid) != Some(uid));
     }
 
-    /// Tells the operator, with the next renewal, how many bytes replicas that are being added lack.
+    /// Sets the number of bytes that newly added replicas still have to copy. It is reported with the next
+    /// renewal.
     pub fn lacks(&self, bytes: u64) {
         self.to_send.store(bytes, Ordering::Relaxed);
     }
 
-    /// Tells the operator how this broker fares with its bucket.
+    /// Reports the state of this broker's bucket access.
     pub fn report_object_storage(&self, state: String) {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
@@ -165,7 +172,7 @@ impl Registration {
             .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
     }
 
-    /// Tells the operator that this broker is willing to lead again.
+    /// Tells the operator that this broker can lead again.
     pub fn serve(&self) {
         self.report.send_if_modified(|report| {
             let drained = report.phase == Phase::Draining;
@@ -176,11 +183,11 @@ impl Registration {
         });
     }
 
-    /// Gives the Lease back. Ends when that is done, or has failed.
+    /// Releases the Lease, and waits until that has succeeded or failed.
     pub async fn release(&self) {
         self.report.send_modify(|report| report.phase = Phase::Stopped);
         let mut state = self.state.clone();
-        // The sender goes with the thread.
+        // The sender is dropped when the thread exits.
         while state.changed().await.is_ok() {}
     }
 }
@@ -190,13 +197,13 @@ impl Registration {
 enum Failure {
     #[error("{}", causes(.0))]
     Api(#[from] kube::Error),
-    #[error("the API server does not answer in time")]
+    #[error("the API server did not respond in time")]
     Silent,
     #[error(
-        "the API server has gone back in time: etcd was restored from a backup. Everything is listed anew"
+        "the API server has gone back in time: etcd was restored from a backup; relisting all objects"
     )]
     BackInTime,
-    #[error("there is no KafkaCluster of that name")]
+    #[error("the broker's KafkaCluster does not exist")]
     NoCluster,
     #[error("{0}")]
     Outdated(Snapshot),
@@ -204,26 +211,26 @@ enum Failure {
     Superseded(String),
 }
 
-/// Keeps one Lease.
+/// Acquires, renews and releases one Lease.
 struct Keeper {
     leases: Api<Lease>,
     clusters: Api<KafkaCluster>,
     life: Life,
-    /// The highest broker epoch known; this life's own once it is registered.
+    /// The highest known broker epoch. After registration, this incarnation's epoch.
     remembered: i32,
     dirs: Vec<Arc<LogDir>>,
     found: Found,
     states: watch::Sender<Registered>,
-    /// The Lease as this life wrote it last.
+    /// The Lease as this incarnation last wrote it.
     held: Option<Lease>,
-    /// Its annotations, which are known beyond an attempt that failed.
+    /// The annotations of the last successful write. Unlike `held`, they survive a failed attempt.
     written: BTreeMap<String, String>,
     patience: Patience,
-    /// A Lease of a process that took this life's place, and when it was first seen like that.
+    /// The Lease as written by a process that superseded this one, and when that version was first seen.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
     forbidden: Forbidden,
-    /// The highest resourceVersion of the Lease, and how often a lower one came after it.
+    /// The last resourceVersion of the Lease. `restores` counts how often it went backward.
     version: u64,
     restores: u32,
 }
@@ -280,7 +287,7 @@ impl Keeper {
                 () = stop_is_held_up(&mut stops) => Err(Failure::Silent),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
-            // Slow writes, one after the other, would each overtake the operator's write to this Lease, for ever.
+            // Back-to-back slow renewals would make the operator's writes to this Lease conflict forever.
             let slow = took.min(std::mem::replace(&mut last_took, took));
             if slow >= ATTEMPT {
                 ticks.reset_after(slow + PERIOD);
@@ -289,7 +296,7 @@ impl Keeper {
         }
     }
 
-    /// Tells everybody how it went: the log once an outage, the others at once.
+    /// Publishes the result of an attempt, and logs the start and the end of an outage.
     fn note(&mut self, done: Result<(), Failure>) {
         let reachable = done.is_ok();
         let outdated = if let Err(Failure::Outdated(snapshot)) = done { Some(snapshot) } else { None };
@@ -297,7 +304,7 @@ impl Keeper {
             Ok(()) => {
                 self.forbidden.clear();
                 if let Some(outage) = self.outage.ends() {
-                    info!(?outage, "the Lease is renewed again");
+                    info!(?outage, "Lease renewal recovered");
                 }
             }
             Err(failure @ (Failure::BackInTime | Failure::Outdated(_))) => {
@@ -312,13 +319,13 @@ impl Keeper {
                 );
             }
             Err(failure) if !self.outage.begins() => {
-                tracing::debug!(%failure, "the Lease still cannot be renewed")
+                tracing::debug!(%failure, "Lease renewal is still failing")
             }
             Err(failure @ Failure::Superseded(_)) => {
-                error!(%failure, lease = self.life.place.pod, "no longer renewing; clients are still served");
+                error!(%failure, lease = self.life.place.pod, "stopped renewing the Lease; still serving clients");
             }
             Err(failure) => {
-                warn!(%failure, lease = self.life.place.pod, "the Lease cannot be renewed; clients are still served");
+                warn!(%failure, lease = self.life.place.pod, "failed to renew the Lease; still serving clients");
             }
         }
         self.states.send_if_modified(|state| {
@@ -328,7 +335,7 @@ impl Keeper {
         });
     }
 
-    /// One renewal, or one attempt to register.
+    /// Makes one attempt to renew the Lease, or to acquire it if it is not held.
     async fn keep(&mut self, report: &LeaseReport) -> Result<(), Failure> {
         if let Some(held) = self.held.take() {
             match self.replace(held, self.remembered, report).await {
@@ -339,11 +346,11 @@ impl Keeper {
         self.register(report).await
     }
 
-    /// Takes the Lease as it is in the API server now.
+    /// Reads the current Lease and acquires it.
     async fn register(&mut self, report: &LeaseReport) -> Result<(), Failure> {
         let registered = self.states.borrow().epoch;
         let lease = read(self.leases.get_opt(&self.life.place.pod)).await?;
-        // A first write of this life may have succeeded without an answer.
+        // This incarnation's first write may have succeeded although its response was lost.
         let is_mine = lease.as_ref().is_some_and(|lease| self.life.holder(lease) == Holder::Me);
         if registered.is_none()
             && !is_mine
@@ -352,7 +359,7 @@ impl Keeper {
             return Err(Failure::Outdated(snapshot));
         }
         let Some(lease) = lease else {
-            // It was deleted; the epoch of this life is still its own.
+            // The Lease was deleted. A registered incarnation keeps its epoch.
             let epoch = registered.unwrap_or_else(|| next_epoch(None, self.remembered));
             self.note_epoch(epoch);
             return self.create(epoch, report).await;
@@ -373,19 +380,20 @@ impl Keeper {
         self.replace(lease, epoch, report).await
     }
 
-    /// Before the Lease has it: no later life than the one that the directories know of is registered because this process
-    /// ended in between.
+    /// Records the epoch in the log directories. This precedes the Lease write, so that a crash in between
+    /// cannot leave the Lease with a later epoch than the directories.
     fn note_epoch(&self, epoch: i32) {
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
             if let Err(error) = dir.note_broker_epoch(epoch) {
-                warn!(%error, "the broker epoch is not noted: the next start will take the data for a copy");
+                warn!(%error, "failed to record the broker epoch; the next start will treat the data as restored from a snapshot");
             }
         }
     }
 
-    /// Whether a Lease that another process took was not renewed for a whole duration, on this process's own clock.
+    /// Returns whether another process's Lease has not been renewed for a full duration, by the local clock.
     ///
-    /// The newer process of a pod is the one that Kubernetes means: this one must not wrestle with it.
+    /// Kubernetes considers the newer process of a pod the valid one, so this process must not compete with
+    /// it.
     fn rival_is_gone(&mut self, lease: &Lease) -> bool {
         match &self.rival {
             Some((seen, since)) if seen.spec == lease.spec => since.elapsed() >= DURATION,
@@ -409,7 +417,7 @@ impl Keeper {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // The mark is no news to other brokers.
+        // Added after the label, because other brokers do not need to see a changed mark.
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
@@ -417,7 +425,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// An API server's versions rise: where a Lease has a lower one than before, it is that of a restored backup.
+    /// Records the Lease's resourceVersion, and returns whether it went backward, which means that etcd was
+    /// restored.
     fn look_at_version(&mut self, lease: &Lease) -> bool {
         let version = lease.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
         let Some(version) = version else { return false };
@@ -443,7 +452,7 @@ impl Keeper {
         self.held = Some(lease);
     }
 
-    /// Gives the Lease back, if it is this life's.
+    /// Releases the Lease if this incarnation holds it.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
         // A witness lets a broker replicate without taking the Lease, so it must not outlive the release (rule 3).
@@ -451,15 +460,15 @@ impl Keeper {
             return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
         }
         match timeout(ATTEMPT, self.write_release(held)).await {
-            Ok(Ok(())) => info!(lease = self.life.place.pod, "the Lease is given back"),
+            Ok(Ok(())) => info!(lease = self.life.place.pod, "released the Lease"),
             Ok(Err(error)) => {
-                warn!(%error, "the Lease could not be given back; it expires");
+                warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(refusal::Failure::from(error), refusal::Failure::Unknown(_)) {
                     // The Lease is certainly still held.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }
-            Err(_) => warn!("the Lease could not be given back, the API server does not answer; it expires"),
+            Err(_) => warn!("timed out releasing the Lease; leaving it to expire"),
         }
     }
 
@@ -480,19 +489,20 @@ impl Keeper {
     }
 }
 
-/// No admission webhook holds a read up.
+/// Runs a read with a fixed timeout, because admission webhooks do not delay reads.
 async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
     Ok(timeout(ATTEMPT, request).await.map_err(|_| Failure::Silent)??)
 }
 
-/// Ends when an attempt has had its usual time, and the broker has stopped.
+/// Completes when the normal timeout of an attempt has passed and the broker has stopped.
 async fn stop_is_held_up(reports: &mut watch::Receiver<LeaseReport>) {
     sleep(ATTEMPT).await;
-    // Without a sender the broker is gone, too.
+    // A closed channel also means that the broker has stopped.
     let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;
 }
 
-/// The Lease that the last life left, if it left one; none where the API server does not say in time.
+/// Reads the previous incarnation's Lease. Returns `Some(None)` if there is none, and `None` if the read
+/// fails or times out.
 pub async fn left_behind(client: &Client, place: &Place) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
     timeout(ATTEMPT, leases.get_opt(&place.pod)).await.ok()?.ok()
@@ -506,7 +516,7 @@ fn owner(cluster: &KafkaCluster) -> Result<OwnerReference, Failure> {
     cluster.owner_ref(&()).ok_or(Failure::NoCluster)
 }
 
-/// A text that no other process has.
+/// Returns a `holderIdentity` that is unique to this process.
 pub fn identity(pod: &str) -> String {
     format!("{pod}_{}", uuid::Uuid::new_v4())
 }

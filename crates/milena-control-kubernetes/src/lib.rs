@@ -1,8 +1,16 @@
-//! ControlPlane by Kubernetes: the objects are in the API server, the operator decides.
+//! The broker's [`ControlPlane`] on Kubernetes: the state is in the API server, and the operator makes the
+//! decisions.
 //!
-//! The broker tells where it is by its [`lease`], sees the cluster through [`watches`], from which [`picture`] makes the
-//! picture that it serves by, and keeps that in its [`memory`]. What Kafka clients want changed it changes in the
-//! [`topics`]' objects. It goes on serving while the API server is away.
+//! [`Kubernetes`] is the entry point. It announces the broker in a Lease (`lease`), watches the cluster's
+//! objects (`watches`), builds the metadata image from them (`image_builder`), and caches the image on disk
+//! ([`metadata_cache`]). Admin requests from Kafka clients become writes to custom resources (`topics`,
+//! `users`, `dynamic_config`).
+//!
+//! # Invariants
+//!
+//! - The broker keeps serving while the API server is down (rule 10).
+//! - It never acts on a partition state that is older than one it has seen (rule 13).
+//! - Every change of a partition state is a compare-and-swap (rule 1).
 
 mod catch_up;
 mod copy;
@@ -85,40 +93,40 @@ pub use place::{KubernetesArgs, Place};
 
 /// Field manager of everything that brokers write.
 const MANAGER: &str = "milena-broker";
-/// This program's name to the API server.
+/// User agent for the API server.
 const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 
-/// How long a connection to the API server may take.
+/// Timeout for connecting to the API server.
 const CONNECT: Duration = Duration::from_secs(5);
-/// How long an answer of the API server may take to begin, that to a list or to the start of a watch, too.
+/// Timeout for the start of a response, including that of a list or watch.
 const ANSWER: Duration = Duration::from_secs(15);
-/// How long nothing may come of an answer that has begun: longer than a watch.
+/// Idle timeout within a response. It must be longer than a watch.
 const SILENCE: Duration = Duration::from_secs(40);
 
-/// Why a broker cannot take its place in the cluster.
+/// Why a broker cannot join the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// No client can be made from the configuration.
-    #[error("no client can be made for the Kubernetes API server: {0}")]
+    /// The client configuration is invalid.
+    #[error("cannot create a client for the Kubernetes API server: {0}")]
     Client(#[from] milena_kubeclient::Error),
-    /// What was seen last cannot be read.
+    /// The metadata cache cannot be read.
     #[error(transparent)]
     Memory(#[from] memory::FileError),
-    /// No thread can be started.
+    /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
-    /// What the broker acknowledged last is not in the data, or may not be.
+    /// The data lacks, or may lack, the last records that the broker acknowledged.
     #[error("{0}")]
     Outdated(Snapshot),
-    /// The others could not know this broker.
+    /// The key pair for the internal protocol cannot be generated.
     #[error(transparent)]
     Key(#[from] NoKeyPair),
-    /// What follows the cluster ended.
-    #[error("the cluster's objects cannot be followed")]
+    /// The watch task exited before it published an image.
+    #[error("cannot watch the cluster's objects")]
     Ended,
 }
 
-/// A broker's place in a cluster that Kubernetes keeps.
+/// The control plane of a broker that runs in Kubernetes.
 pub struct Kubernetes {
     client: Client,
     namespace: String,
@@ -133,25 +141,27 @@ pub struct Kubernetes {
     owner: copy::Owner,
     lineage: watch::Receiver<Lineage>,
     registration: Registration,
-    /// The key by which the others know this broker.
+    /// The key pair with which this broker authenticates to its peers.
     key: KeyPair,
-    /// Whether what was seen last is not on the disk.
+    /// Whether the on-disk cache is missing the latest metadata.
     forgetful: Arc<AtomicBool>,
-    /// What is remembered.
+    /// The cached metadata.
     remembered: Arc<ArcSwap<Remembered>>,
-    /// In which leader epochs this broker led before it started.
+    /// The leader epochs in which this broker led before it started.
     led: BTreeMap<PartitionKey, i32>,
-    /// Ends with this.
+    /// Background tasks, which are aborted on drop.
     follower: Mutex<JoinSet<()>>,
 }
 
 impl Kubernetes {
-    /// Registers the broker and waits for the first picture of the cluster: that of the API server, or, where it cannot
-    /// be reached within two seconds, the one that the broker remembers in its log directories. A broker that may not go by what
-    /// it remembers waits for the API server. `internal_port`: where other brokers and the operator will reach it.
+    /// Registers the broker and waits for the first metadata image.
+    ///
+    /// If the API server is not reachable within 2 seconds, the image comes from the cache in the log
+    /// directories. A broker that cannot trust its cache waits for the API server. `internal_port` is the
+    /// port for other brokers and the operator.
     ///
     /// # Errors
-    /// Nothing that waiting would help with; [`StartError::Outdated`] before anything was done.
+    /// Only errors that waiting cannot fix. [`StartError::Outdated`] is returned before anything is changed.
     pub async fn start(
         place: Place,
         generation: Generation,
@@ -159,12 +169,13 @@ impl Kubernetes {
         internal_port: u16,
         api_server: Access,
     ) -> Result<Kubernetes, StartError> {
-        // A machine of the control plane that vanishes says nothing more, and TCP gives up after a quarter of an hour.
+        // A control plane node that vanishes does not close its connections, and TCP takes 15 minutes to give
+        // up.
         let api_server =
             Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
-        // For the writes that a cluster cannot do without, however long admission webhooks take. Each has a limit of its own:
-        // silence would count from the answer before.
+        // This client is for essential writes, which must succeed however slow admission webhooks are. Each
+        // write has its own timeout, because an idle timeout would count from the previous response.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let (memory, found) =
@@ -172,7 +183,7 @@ impl Kubernetes {
         let mut left = lease::left_behind(&client, &place).await;
         if left.is_none() && found.has_past() && (found.is_copy() || memory.resume().is_none()) {
             tracing::warn!(
-                "waiting for the API server: this broker cannot go by what it knew before it stopped"
+                "waiting for the API server: this broker cannot start from its cached metadata"
             );
             while left.is_none() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -259,54 +270,55 @@ impl Kubernetes {
         })
     }
 
-    /// The API server's client, and the namespace of the cluster.
+    /// Returns the API server client and the cluster's namespace.
     pub fn api_server(&self) -> (Client, &str) {
         (self.client.clone(), &self.namespace)
     }
 
-    /// The broker epoch and whether the API server is reached, and a signal at each change.
+    /// Subscribes to the registration state, which has the broker epoch and whether the API server is
+    /// reachable.
     pub fn registration(&self) -> watch::Receiver<Registered> {
         self.registration.state()
     }
 
-    /// Which objects the cluster is made of.
+    /// Subscribes to the UIDs of the objects that make up the cluster.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.clone()
     }
 
-    /// The key by which the others know this broker.
+    /// Returns the key pair with which this broker authenticates to its peers.
     pub fn key(&self) -> &KeyPair {
         &self.key
     }
 
-    /// Asks the operator to move leadership away; it sees it in the Lease.
+    /// Asks the operator, through the Lease, to move leadership away from this broker.
     pub fn drain(&self) {
         self.registration.drain();
     }
 
-    /// This broker is willing to lead again.
+    /// Tells the operator that this broker can lead again.
     pub fn serve(&self) {
         self.registration.serve();
     }
 
-    /// Gives the Lease back, after all is stopped and synced.
+    /// Releases the Lease. Call this after everything has been stopped and synced.
     pub async fn release(&self) {
         self.registration.release().await;
-        // Waited for: it may be at a disk, and is to be gone before the runtime is.
+        // Wait for the tasks, because they may be blocked on disk I/O and must end before the runtime does.
         let mut follower = std::mem::take(&mut *self.follower.lock());
         follower.shutdown().await;
     }
 
-    /// What is remembered shows topics, and not which objects they are.
+    /// Fails while the image comes from the cache, which has topics but not the names of their KafkaTopics.
     fn check_objects_known(&self) -> Result<(), Refusal> {
         if self.images.borrow().from_memory {
-            let message = "The Kubernetes API server cannot be reached since this broker was started.";
+            let message = "The Kubernetes API server has been unreachable since this broker started.";
             return Err(Refusal::new(ResponseError::NotController, message));
         }
         Ok(())
     }
 
-    /// The id of the topic that clients see under that name.
+    /// Returns the ID of the topic with this name.
     fn topic_id(&self, name: &str) -> Result<Uuid, Refusal> {
         self.check_objects_known()?;
         let image = self.images.borrow();
@@ -473,7 +485,8 @@ impl ControlPlane for Kubernetes {
         let known = self.check_objects_known();
         async move {
             known?;
-            // Only now, and of that object alone: what people delete through Kubernetes can be brought back.
+            // Report only after the deletion, and only for this UID: topics deleted through Kubernetes must
+            // stay restorable.
             if let Some(uid) = self.topics.delete(id).await? {
                 self.registration.delete_for_good(id, uid);
             }

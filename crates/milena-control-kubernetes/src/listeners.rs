@@ -1,5 +1,7 @@
-//! The listeners that the operator has written into a Secret. The newest document that can be used is remembered in a file
-//! that nobody else may read: a broker that starts while the API server is away serves what it served.
+//! Watches the Secret in which the operator publishes the listener configuration.
+//!
+//! The last valid document is cached in a private file, so a broker that starts while the API server is down
+//! opens the same listeners as before.
 
 use std::{
     fs, io,
@@ -22,42 +24,43 @@ use super::{
     watches::{ObjectChange, watch_objects},
 };
 
-/// Key of the Secret.
+/// Key of the document in the Secret.
 const KEY: &str = "listeners.json";
-/// Its file in the first log directory.
+/// Name of the cache file in the first log directory.
 const FILE: &str = "last-known-listeners";
-/// Largest file that is read, in bytes: a Secret holds no more.
+/// Maximum size of the cache file in bytes, which is the size limit of a Secret.
 const MAX_BYTES: u64 = 1024 * 1024;
-/// The API server is waited for so long before a broker goes by what it remembers.
+/// Time that startup waits for the API server before it uses the cached listeners.
 const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Follows the Secret.
+/// Tracks the listener Secret.
 pub struct Listeners {
     wanted: watch::Sender<WantedListeners>,
     file: PathBuf,
-    /// Whether there was such a Secret in this life. One that goes afterwards was deleted by mistake: the operator leaves it, without
-    /// the document, where the cluster has no listeners any more.
+    /// Whether this incarnation has seen the Secret. If it disappears later, it was deleted by mistake: when
+    /// a cluster no longer has listeners, the operator removes the document and keeps the Secret.
     seen: bool,
 }
 
 impl Listeners {
-    /// Begins with what is remembered in that log directory.
+    /// Starts from the cache in the given log directory.
     pub fn remembered(dir: &Path) -> Listeners {
         let file = dir.join(FILE);
         let served = read(&file).unwrap_or_else(|error| {
-            warn!(path = %file.display(), error, "the listeners that this broker served cannot be read");
+            warn!(path = %file.display(), error, "failed to read the cached listener configuration");
             None
         });
         let wanted = WantedListeners { served: served.map(Arc::new), refused: None };
         Listeners { wanted: watch::Sender::new(wanted), file, seen: false }
     }
 
-    /// What is to be served, and a signal at each change.
+    /// Subscribes to the desired listeners.
     pub fn wanted(&self) -> watch::Receiver<WantedListeners> {
         self.wanted.subscribe()
     }
 
-    /// Waits for the first answer of the API server, then follows it for ever in a task of its own.
+    /// Waits for the API server's first response, and returns the future that keeps watching. The caller must
+    /// spawn it.
     pub async fn start(
         mut self,
         client: &Client,
@@ -84,7 +87,7 @@ impl Listeners {
                 }
             }
         };
-        // Without it the ports that are remembered are opened, which may be the wrong ones for a moment.
+        // On a timeout the cached ports are opened, and they may be outdated for a moment.
         let _ = timeout(FIRST_LISTENERS_TIMEOUT, first).await;
         async move {
             while let Some(change) = changes.next().await {
@@ -102,10 +105,10 @@ impl Listeners {
             }
             ObjectChange::Gone(_) => {
                 warn!(
-                    "the Secret with the listeners is gone: they stay as they are until the operator has written another"
+                    "the listener Secret was deleted; keeping the current listeners until the operator re-creates it"
                 );
             }
-            // A list without it: there is none, whatever is remembered.
+            // The list did not contain the Secret, so the cached listeners no longer apply.
             ObjectChange::Listed if !self.seen => self.show(None),
             _ => {}
         }
@@ -115,7 +118,7 @@ impl Listeners {
         let served = match document.map(listeners::read).transpose() {
             Ok(served) => served.map(Arc::new),
             Err(refused) => {
-                error!(refused, "the listeners stay as they are: what the operator wants cannot be served");
+                error!(refused, "invalid listener configuration; keeping the current listeners");
                 self.wanted.send_modify(|wanted| wanted.refused = Some(refused));
                 return;
             }
@@ -123,9 +126,9 @@ impl Listeners {
         let wanted = WantedListeners { served, refused: None };
         let changed = self.wanted.borrow().served != wanted.served;
         if changed {
-            info!("the listeners have changed");
+            info!("listener configuration changed");
             if let Err(error) = block_in_place(|| remember(&self.file, document)) {
-                warn!(path = %self.file.display(), %error, "the listeners are not kept for a start without the API server");
+                warn!(path = %self.file.display(), %error, "failed to cache the listeners for a restart without the API server");
             }
         }
         self.wanted.send_if_modified(|before| {
@@ -136,7 +139,8 @@ impl Listeners {
     }
 }
 
-/// Whether the KafkaCluster has listeners of its own; also where that is not told, for then they are to stay.
+/// Returns whether the KafkaCluster has custom listeners. Returns true if the read fails, so that the
+/// listeners are kept.
 async fn is_wanted(client: &Client, place: &Place) -> bool {
     let clusters: Api<KafkaCluster> = Api::namespaced(client.clone(), &place.namespace);
     let found = clusters.get_opt(&place.cluster).await;
@@ -187,21 +191,21 @@ mod tests {
         assert_eq!(port(&listeners), Some(9094));
         assert!(listeners.wanted.borrow().refused.as_ref().unwrap().contains("cannot be read"));
 
-        // Somebody has deleted the Secret.
+        // The Secret is deleted.
         listeners.take(ObjectChange::Gone(String::new()));
         listeners.take(ObjectChange::Listed);
-        assert_eq!(port(&listeners), Some(9094), "no port is opened in plain text for that");
+        assert_eq!(port(&listeners), Some(9094), "must not fall back to a plaintext port");
 
-        // The API server is away: a watch that breaks says nothing.
+        // The API server is down, and a failed watch changes nothing.
         let mut again = Listeners::remembered(dir.path());
         again.take(ObjectChange::Broken);
         assert_eq!(port(&again), Some(9094));
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
-        // It is back, and there is no such Secret any more.
+        // The API server is back, and the Secret no longer exists.
         again.take(ObjectChange::Listed);
         assert_eq!(port(&again), None);
         assert_eq!(port(&Listeners::remembered(dir.path())), None);
-        // The operator takes them back.
+        // The operator removes the listeners.
         listeners.take(ObjectChange::Applied(Box::default()));
         assert_eq!(port(&listeners), None);
     }

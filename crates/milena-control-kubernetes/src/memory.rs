@@ -1,13 +1,15 @@
-//! What this broker saw last, on its disk: it goes by it when it starts while the API server is away (rule 10), and it
-//! takes no older state of a partition after it (rule 13).
+//! An on-disk cache of the newest metadata that this broker has seen.
 //!
-//! The file grows by what changes, as a log does, and is written anew where it has become twice as long as its content.
-//! Before a state of one of this broker's own partitions is acted on, it is on the disk; the rest is only written. Where
-//! that fails, this broker goes on with the states that are on the disk until it can be done. Of several log directories
-//! two have [`copies`].
+//! The broker starts from the cache while the API server is down (rule 10), and uses it to reject older
+//! partition states (rule 13).
 //!
-//! One thing is acted on earlier: a leader's own change counts once the API server has taken it, and is on the disk when the
-//! watch brings it, some milliseconds later.
+//! Changes are appended to a file, which is rewritten when it has doubled in size. The state of a partition
+//! with a replica on this broker is synced before the broker acts on it; other metadata is written without a
+//! sync. If a write fails, the broker keeps using the states on disk until a retry succeeds. With several log
+//! directories, two of them hold a copy.
+//!
+//! There is one exception: a leader acts on its own change as soon as the API server accepts it. The change
+//! reaches the disk a few milliseconds later, through the watch.
 
 mod copies;
 mod file;
@@ -34,27 +36,27 @@ use file::Record;
 pub use copies::Home;
 pub use file::FileError;
 
-/// The newest picture that was seen, and its files.
+/// The newest metadata seen, and the files that store it.
 pub struct Memory {
     broker: i32,
-    /// What is remembered: of each partition the newest state ever seen.
+    /// The cached image, with the newest state ever seen of each partition.
     image: ClusterImage,
-    /// Topics with replicas here, or of another KafkaCluster of this name, that went without their deletion being recorded: a
-    /// KafkaTopic may get them back (rule 12).
+    /// Topics that disappeared without a recorded deletion, and that have replicas here or belonged to an
+    /// earlier KafkaCluster of this name. A KafkaTopic can adopt them (rule 12).
     missing: HashMap<Uuid, Missing>,
     broker_epoch: i32,
     resumable: bool,
     copies: Copies,
-    /// All is to be written anew: an attempt failed, or this life has written nothing yet.
+    /// Whether the files must be rewritten, because a write failed or this incarnation has not written yet.
     rewrite: bool,
-    /// The newest picture is not remembered, because an attempt failed.
+    /// Whether writing the newest image failed.
     missed: bool,
-    /// Something is not on the disk since an attempt failed.
+    /// Whether the disk is out of date because of a failed write.
     behind: Arc<AtomicBool>,
     outage: Outage,
-    /// Partitions of which an older state was shown, for the log.
+    /// Partitions for which the API server had an older state than the cache. Each is logged once.
     refused: BTreeSet<(Uuid, usize)>,
-    /// What is remembered, for the connections that answer the operator.
+    /// A snapshot of the cache, for responding to the operator's queries.
     shared: Arc<ArcSwap<Remembered>>,
 }
 
@@ -66,7 +68,7 @@ struct Missing {
     deleted: bool,
 }
 
-/// What is remembered, at one moment.
+/// An immutable snapshot of the cache.
 #[derive(Default)]
 pub struct Remembered {
     image: ClusterImage,
@@ -74,7 +76,7 @@ pub struct Remembered {
 }
 
 impl Remembered {
-    /// Topics that went without their deletion being recorded.
+    /// Returns the topics that disappeared without a recorded deletion.
     pub fn missing(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.missing.values().map(|missing| &missing.topic)
     }
@@ -84,7 +86,7 @@ impl Remembered {
         self.missing.get(&id).is_some_and(|missing| missing.deleted)
     }
 
-    /// The newest state ever seen of a partition.
+    /// Returns the newest state ever seen of a partition.
     pub fn state(&self, key: &PartitionKey) -> Option<&PartitionState> {
         let missing = || self.missing.get(&key.topic_id).map(|missing| &missing.topic);
         let topic = self.image.topic_by_id(key.topic_id).or_else(missing)?;
@@ -93,10 +95,10 @@ impl Remembered {
 }
 
 impl Memory {
-    /// Reads what the last life left, of several copies the newest. A damaged end is left out, as that of a log.
+    /// Loads the newest copy that the previous incarnation wrote. A corrupt tail is ignored.
     ///
     /// # Errors
-    /// A file is there and none can be read, or one is of an unknown format.
+    /// Files exist but none is readable, or one has an unknown format.
     pub fn open(homes: Vec<Home>, broker: i32, generation: Generation) -> Result<Memory, FileError> {
         let (copies, contents) = Copies::open(homes, generation)?;
         let mut contents = contents.into_iter();
@@ -106,7 +108,7 @@ impl Memory {
             image: ClusterImage::default(),
             missing: HashMap::new(),
             broker_epoch: 0,
-            // A log that may have lost records asks the API server itself (rule 3).
+            // A broker whose logs may have lost records must ask the API server (rule 3).
             resumable: newest.generation == Some(generation),
             copies,
             rewrite: true,
@@ -126,7 +128,8 @@ impl Memory {
         Ok(memory)
     }
 
-    /// Takes what an older copy knows better: a directory may have been away while states were written elsewhere.
+    /// Merges newer partition states from an older copy. A directory may have been offline while states were
+    /// written elsewhere.
     fn compare(&mut self, records: &[Record]) {
         for old in records.iter().filter_map(Record::topic) {
             if let Some(known) = self.image.topic_by_id(old.id).cloned() {
@@ -170,17 +173,18 @@ impl Memory {
                 self.image.remove_topic(id);
             }
             Record::BrokerEpoch { epoch } => self.broker_epoch = epoch,
-            // Told apart where the file is read.
+            // Handled when the file is read.
             Record::Written { .. } => {}
         }
     }
 
-    /// The broker epoch of the last life; 0 where it is not known.
+    /// Returns the broker epoch of the previous incarnation, or 0 if it is unknown.
     pub fn broker_epoch(&self) -> i32 {
         self.broker_epoch
     }
 
-    /// The picture to go by while the API server is away; none where there is none that may be gone by.
+    /// Returns the image to use while the API server is down, or `None` if the cache is empty or cannot be
+    /// trusted.
     pub fn resume(&self) -> Option<Arc<ClusterImage>> {
         (self.resumable && !self.image.cluster_id.is_empty()).then(|| {
             let mut image = self.image.clone();
@@ -189,7 +193,7 @@ impl Memory {
         })
     }
 
-    /// The partitions that this broker led by what is remembered, and in which leader epochs.
+    /// Returns the partitions that this broker led according to the cache, with their leader epochs.
     pub fn led(&self) -> BTreeMap<PartitionKey, i32> {
         let topics = self.image.topics.values().chain(self.missing.values().map(|missing| &missing.topic));
         let partitions = topics.flat_map(|topic| {
@@ -202,7 +206,7 @@ impl Memory {
         partitions.collect()
     }
 
-    /// What is remembered, for the connections that answer the operator.
+    /// Returns the shared snapshot, for responding to the operator's queries.
     pub fn shared(&self) -> Arc<ArcSwap<Remembered>> {
         self.shared.clone()
     }
@@ -212,7 +216,7 @@ impl Memory {
         self.shared.store(Arc::new(Remembered { image, missing }));
     }
 
-    /// Partitions of which something newer is remembered than was shown last.
+    /// Returns the partitions whose cached state is newer than the last one from the API server.
     pub fn older(&self) -> Offline {
         let key = |(id, index): &(Uuid, usize)| {
             Some(PartitionKey { topic_id: *id, partition: i32::try_from(*index).ok()? })
@@ -220,13 +224,13 @@ impl Memory {
         Offline::named(self.refused.iter().filter_map(key).collect())
     }
 
-    /// Whether something is not on the disk since an attempt failed: it is to be tried again. Until then the next start
-    /// must not take this life's end for an orderly one.
+    /// Returns a flag that is set while a failed write needs a retry. A shutdown must not be marked as clean
+    /// while it is set.
     pub fn behind(&self) -> Arc<AtomicBool> {
         self.behind.clone()
     }
 
-    /// Remembers the broker epoch of this life.
+    /// Stores the broker epoch of this incarnation.
     pub fn remember_epoch(&mut self, epoch: i32) {
         if std::mem::replace(&mut self.broker_epoch, epoch) != epoch {
             let (image, missing) = (self.image.clone(), self.missing.clone());
@@ -239,12 +243,13 @@ impl Memory {
         self.behind.store(self.rewrite || self.missed, Ordering::Release);
     }
 
-    /// Remembers a picture, and answers what of it may be acted on: all but partitions of which something newer was
-    /// seen before, and, where the disk refuses, but newer states of this broker's own partitions, which stay as they
-    /// are remembered.
+    /// Stores an image, and returns the version of it that the broker may act on.
     ///
-    /// Blocks on the disk. One that fails does not stop the broker from following the control plane in all else, which
-    /// may be about to make room on it.
+    /// The result omits partition states that are older than the cached ones. If the write fails, this
+    /// broker's own partitions keep their cached states. All other changes still apply, because they may free
+    /// disk space.
+    ///
+    /// Blocks on disk I/O.
     pub fn remember(&mut self, seen: &ClusterImage) -> Arc<ClusterImage> {
         let mut shown = seen.clone();
         let mut own = Vec::new();
@@ -264,7 +269,8 @@ impl Memory {
                 DiffItem::Remove(id, _) => records.push(Record::BrokerGone { id: *id }),
             }
         }
-        // The volumes were moved to another KafkaCluster: others may not be there yet that have what this one only knows of.
+        // After the volumes move to another KafkaCluster, keep all topics: the brokers that host them may not
+        // have joined yet.
         let has_moved = !self.image.cluster_id.is_empty() && self.image.cluster_id != seen.cluster_id;
         let (mut topics, mut missing) = (Vec::new(), self.missing.clone());
         for item in self.image.topics.diff(&seen.topics) {
@@ -321,7 +327,7 @@ impl Memory {
                 shown.put_topic(Arc::new(self.without_older(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
-            // One that was missing is there again, whatever its states.
+            // A missing topic that returns needs a record even if its states are unchanged.
             if old.as_deref() != Some(newest.as_ref()) || self.missing.contains_key(&newest.id) {
                 records.push(Record::of_topic(&newest));
                 if self.hosts(&newest) || old.as_ref().is_some_and(|old| self.hosts(old)) {
@@ -347,7 +353,7 @@ impl Memory {
         Arc::new(shown)
     }
 
-    /// The topic with this broker's own partitions as they were.
+    /// Returns `new` with this broker's own partitions reset to their states in `old`.
     fn as_remembered(&self, new: &Topic, old: Option<&Topic>) -> Topic {
         let mut topic = new.clone();
         for (index, state) in topic.partitions.iter_mut().enumerate() {
@@ -361,7 +367,7 @@ impl Memory {
         topic
     }
 
-    /// The topic with the newest state ever seen of each partition.
+    /// Returns the topic with the newest state ever seen of each partition.
     fn newest(&self, old: Option<&Topic>, new: &Topic) -> Topic {
         let mut newest = new.clone();
         // Partitions that were added after a backup was made.
@@ -376,7 +382,7 @@ impl Memory {
         newest
     }
 
-    /// The topic as it may be acted on: without the states that are not the newest.
+    /// Returns the topic without its stale partition states, and logs each stale partition once.
     fn without_older(&mut self, newest: &Topic, new: &Topic) -> Topic {
         let mut shown = new.clone();
         for (index, (partition, newest)) in shown.partitions.iter_mut().zip(&newest.partitions).enumerate() {
@@ -387,8 +393,8 @@ impl Memory {
             {
                 error!(
                     topic = %new.name, partition = index, shown = %older, remembered = %newest,
-                    "an older state of a partition than this broker has seen: nothing is done there until the operator, \
-                     which is told, has put the newest one back. Was etcd restored from a backup?"
+                    "the API server has an older partition state than this broker has seen; the partition is \
+                                         suspended here until the operator restores the newest state. Was etcd restored from a backup?"
                 );
             }
         }
@@ -403,8 +409,8 @@ impl Memory {
         state.replicas.contains(&self.broker)
     }
 
-    /// Writes what is new, or all of `image` where a file has fallen behind or has grown too long. Answers whether that
-    /// was done.
+    /// Appends `records`, or rewrites a file from `image` if it is stale or too large. Returns whether the
+    /// write succeeded.
     fn write(
         &mut self,
         image: &ClusterImage,
@@ -422,14 +428,14 @@ impl Memory {
         match written {
             Ok(()) => {
                 if let Some(outage) = self.outage.ends() {
-                    info!(?outage, "the last known state is kept on disk again");
+                    info!(?outage, "writes to the metadata cache recovered");
                 }
             }
             Err(error) if self.outage.begins() => {
                 error!(
                     %error,
-                    "the last known state cannot be kept on disk: until it can, this broker's partitions stay as they \
-                     are, whatever the control plane decides. Make room on the disk, or look at it"
+                    "failed to write the metadata cache; this broker ignores state changes of its partitions until \
+                                         a write succeeds. Free disk space or check the disk"
                 )
             }
             Err(_) => {}
@@ -443,7 +449,7 @@ fn everything(
     missing: &HashMap<Uuid, Missing>,
     epoch: i32,
 ) -> impl Iterator<Item = Record> {
-    // One of their names may be another topic's by now: they come first.
+    // Missing topics come first, because another topic may have taken one of their names.
     let missing = missing.values().flat_map(|Missing { topic, deleted }| {
         [Record::of_topic(topic), Record::TopicMissing { id: topic.id, deleted: *deleted }]
     });

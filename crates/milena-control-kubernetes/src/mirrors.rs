@@ -1,4 +1,5 @@
-//! KafkaMirrors, read and changed on behalf of Kafka clients. They are not watched: brokers go by [`crate::plans`].
+//! Reads and updates KafkaMirrors on behalf of Kafka clients. They are not watched, because brokers act on
+//! [`crate::plans`].
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use super::{
 /// The KafkaMirrors of one cluster.
 pub struct Mirrors {
     client: Client,
-    /// Requests are made by hand, for a typed client of one more kind makes the program larger.
+    /// Builds untyped requests, because a typed client for one more kind would enlarge the binary.
     path: Request,
     cluster: Arc<str>,
 }
@@ -36,37 +37,38 @@ struct List {
 }
 
 impl Mirrors {
-    /// Those of the cluster that the broker is in.
+    /// Creates a client for the KafkaMirrors of this broker's cluster.
     pub fn new(client: Client, place: &Place) -> Mirrors {
         let path = Request::new(KafkaMirror::url_path(&(), Some(&place.namespace)));
         Mirrors { client, path, cluster: place.cluster.as_str().into() }
     }
 
-    /// All of them, as the API server has them now.
+    /// Lists the KafkaMirrors from the API server.
     ///
     /// # Errors
-    /// NOT_CONTROLLER or REQUEST_TIMED_OUT where it does not answer.
+    /// `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if the API server does not respond.
     pub async fn list(&self) -> Result<Vec<KafkaMirror>, Refusal> {
         let ours = ListParams::default().fields(&format!("spec.cluster={}", self.cluster));
         let list = || async {
             self.client.request_text(self.path.list(&ours).map_err(kube::Error::BuildRequest)?).await
         };
         let text = match within(Repeat::Always, list).await {
-            // Brokers get the right with their cluster's first KafkaMirror, and older definitions lack the kind.
+            // Brokers get the RBAC permission with the cluster's first KafkaMirror, and older CRDs lack this
+            // kind.
             Err(Failure::Refused(status)) if matches!(status.code, 403 | 404) => return Ok(Vec::new()),
             answer => answer?,
         };
         let list: List = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("The KafkaMirrors cannot be read ({:?}).", error.classify());
+            let message = format!("Cannot parse the list of KafkaMirrors ({:?} error).", error.classify());
             Refusal::new(ResponseError::UnknownServerError, message)
         })?;
         Ok(list.items.into_iter().map(without_secrets).collect())
     }
 
-    /// Says which cluster is to serve.
+    /// Sets which cluster serves the mirrored topics.
     ///
     /// # Errors
-    /// RESOURCE_NOT_FOUND, what the API server refuses, else as [`Mirrors::list`].
+    /// `RESOURCE_NOT_FOUND`, a rejection by the API server, or as for [`Mirrors::list`].
     pub async fn set_serving(
         &self,
         name: &str,

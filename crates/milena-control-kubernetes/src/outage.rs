@@ -1,35 +1,36 @@
-//! One line in the log when something begins to fail and one when it works again, however often it is tried between.
+//! Tracks outages, so that a failure and its recovery are each logged once however many retries lie in
+//! between.
 
 use std::{error::Error, fmt::Write as _, time::Instant};
 
-/// Whether something fails at the moment, and since when.
+/// Whether an operation is currently failing, and since when.
 #[derive(Debug, Default)]
 pub struct Outage {
     since: Option<Instant>,
 }
 
 impl Outage {
-    /// It failed. True the first time.
+    /// Records a failure. Returns true if it starts an outage.
     pub fn begins(&mut self) -> bool {
         let first = self.since.is_none();
         self.since.get_or_insert_with(Instant::now);
         first
     }
 
-    /// It worked. How long it did not, where it did not.
+    /// Records a success. Returns the duration of the outage that it ends, if any.
     pub fn ends(&mut self) -> Option<std::time::Duration> {
         self.since.take().map(|since| since.elapsed())
     }
 }
 
-/// An error with all that it comes from: an HTTP client's own message says little.
+/// Formats an error with its chain of sources, because an HTTP client's top-level message says little.
 pub fn causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let message = error.to_string();
         if !text.contains(&message) {
-            // Writing to a text does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, ": {message}");
         }
         cause = error.source();

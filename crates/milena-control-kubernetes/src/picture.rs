@@ -1,4 +1,4 @@
-//! From what the watches show to the picture of the cluster. No I/O and no clock: the time comes in.
+//! Builds the metadata image from watch events. Does no I/O, and takes the time as an argument.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,37 +37,38 @@ use super::{
     watches::{Change, ObjectChange, operator_judges},
 };
 
-/// What the objects of a cluster say together.
+/// Combines the objects of a cluster into a metadata image.
 pub struct Picture {
     place: Place,
-    /// Where the others reach this broker, and by which key they know it.
+    /// This broker's internal port and public key.
     endpoint: Endpoint,
     assembler: Assembler,
-    /// Renewals are not watched: a broker lives unless it is among the `gone`.
+    /// Whether the operator detects dead brokers. Renewals are then not watched, and a broker is alive unless
+    /// it is in `gone`.
     operator_judges: bool,
-    /// Brokers whose Leases say that they are gone.
+    /// Brokers whose Lease is released or marked as dead.
     gone: BTreeSet<i32>,
     leases: Leases,
-    /// Before that, others have not had the time to renew since the API server is back.
+    /// End of the grace period in which other brokers can renew after an API server outage.
     blind_until: Instant,
-    /// Brokers with a Lease, as they are believed to be.
+    /// Brokers that have a Lease, with their presumed liveness.
     brokers: BTreeMap<i32, BrokerInfo>,
-    /// Brokers that the KafkaCluster asks for; none before it was seen.
+    /// The brokers in the KafkaCluster's spec; `None` until it has been seen.
     wanted: Option<BTreeSet<i32>>,
     topics: Arc<RwLock<Index>>,
     objects: Arc<RwLock<Objects>>,
     lineage: watch::Sender<Lineage>,
     listed: Listed,
     versions: Versions,
-    /// Something was seen that brokers are to be judged by at once.
+    /// Whether a change requires an immediate liveness check.
     unjudged: bool,
     next_judgement: Instant,
 }
 
-/// Brokers are judged so often where nothing happens.
+/// Interval between liveness checks while nothing changes.
 const JUDGED: Duration = Duration::from_secs(1);
 
-/// Of which kinds the first list is complete.
+/// The kinds whose initial list is complete.
 #[derive(Default)]
 struct Listed {
     cluster: bool,
@@ -79,8 +80,8 @@ struct Listed {
 }
 
 impl Picture {
-    /// A picture in which there is this broker alone. `topics` is kept in line with the KafkaTopics, and
-    /// `objects` with the KafkaPartitions.
+    /// Creates a builder whose image contains only this broker. It keeps `topics` in sync with the
+    /// KafkaTopics, and `objects` with the KafkaPartitions.
     pub fn new(
         place: Place,
         endpoint: Endpoint,
@@ -109,18 +110,18 @@ impl Picture {
         picture
     }
 
-    /// Whether every kind was listed: before that, what is missing says nothing.
+    /// Returns whether every kind has been listed. Until then, the absence of an object means nothing.
     pub fn is_complete(&self) -> bool {
         let Listed { cluster, topics, partitions, leases, users, credentials } = self.listed;
         cluster && topics && partitions && leases && users && credentials
     }
 
-    /// Everything is being listed anew: until that is done the picture is not complete.
+    /// Marks the image as incomplete until every kind has been listed again.
     pub fn list_anew(&mut self) {
         self.listed = Listed::default();
     }
 
-    /// The picture as it is now.
+    /// Returns the current image.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
@@ -130,12 +131,13 @@ impl Picture {
         self.versions
     }
 
-    /// Which objects the cluster is made of, now and later.
+    /// Subscribes to the UIDs of the objects that make up the cluster.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
     }
 
-    /// Whether what was deleted by the deletion of that KafkaTopic is still there, and has no other one since.
+    /// Returns whether the topic of the deleted KafkaTopic `uid` still awaits deletion and has not been
+    /// adopted by another object.
     pub fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
         let image = self.assembler.image();
         let is_back =
@@ -143,7 +145,7 @@ impl Picture {
         image.known.contains(&topic) && !image.deleted.contains(&topic) && !is_back()
     }
 
-    /// Takes a change in.
+    /// Applies a watch event.
     pub fn apply_change(&mut self, change: Change, now: Instant) {
         match change {
             Change::Cluster(ObjectChange::Reached(version)) => self.versions.cluster = version,
@@ -153,7 +155,7 @@ impl Picture {
             Change::Credentials(ObjectChange::Reached(version)) => self.versions.credentials = version,
             Change::Lease(ObjectChange::Reached(_)) => {}
             Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster, now),
-            // Brokers serve on without their KafkaCluster; Kubernetes stops them when they are to go.
+            // Brokers keep serving without their KafkaCluster. Kubernetes stops them if they are deleted too.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
             Change::Cluster(ObjectChange::Listed) => self.listed.cluster = true,
             Change::Topic(ObjectChange::Applied(topic)) => self.apply_topic(&topic),
@@ -200,7 +202,7 @@ impl Picture {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
                 plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
-            // Plans stay until the operator has made another.
+            // The mirror plans are kept until the operator re-creates the Secret.
             Change::Credentials(ObjectChange::Gone(_)) => {
                 self.assembler.change_users(|users| users.set_credentials(std::iter::empty()));
             }
@@ -210,7 +212,8 @@ impl Picture {
         }
     }
 
-    /// Believes of every broker what its Lease says by now. A renewal is no reason to judge all the others.
+    /// Updates each broker's liveness from its Lease, if a check is due. A plain renewal does not trigger a
+    /// check.
     pub fn judge_brokers(&mut self, now: Instant) {
         if !self.unjudged && now < self.next_judgement {
             return;
@@ -227,8 +230,8 @@ impl Picture {
         self.show_brokers();
     }
 
-    /// This broker's own Lease tells which side is away: unless it goes on being renewed on time it is the API server, and no expiry is
-    /// believed then that was not believed before.
+    /// Derives liveness from Lease renewals. If this broker's own renewals are late, the API server is at
+    /// fault, and no new expiry is trusted.
     fn judge_by_renewals(&mut self, now: Instant) {
         let is_held_up = self.leases.is_held_up(self.place.broker, now);
         match self.leases.judge(now) {
@@ -258,14 +261,14 @@ impl Picture {
         self.next_judgement = expiry.min(self.next_judgement);
     }
 
-    /// When to judge again if nothing changes.
+    /// Returns when the next liveness check is due if nothing changes.
     pub fn next_judgement(&self) -> Instant {
         self.next_judgement
     }
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
         if std::mem::replace(&mut self.operator_judges, operator_judges(cluster)) {
-            // What is known of renewals is old.
+            // Renewals were not watched, so the observed times are stale.
             self.leases.watch_broken(now);
         }
         let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
@@ -285,7 +288,7 @@ impl Picture {
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
         if topic.cluster_name() != self.place.cluster {
-            // It may have been ours, without partitions.
+            // The object may have belonged to this cluster before it got partitions.
             let former = self.topics.write().remove(&topic.name_any());
             return self.forget_topic(former);
         }
@@ -332,7 +335,7 @@ impl Picture {
         let stamp = spec.renew_time.map(|time| time.0.to_string()).unwrap_or_default();
         let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
-        // What is seen first may come from a list, and be old.
+        // The first observation may come from a list and be stale.
         self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
         let gone = record::says_gone(lease);
         if gone {
@@ -342,7 +345,7 @@ impl Picture {
             self.gone.remove(&id);
         }
         broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
-        // A renewal by a broker that is believed to be alive says nothing new.
+        // A renewal by a live broker changes nothing.
         self.unjudged |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
         self.brokers.insert(id, broker);
     }
@@ -356,7 +359,8 @@ impl Picture {
         }
     }
 
-    /// Shows clients the brokers that are there, or that are wanted and may come back; this one always.
+    /// Updates the image's brokers: this broker, all live brokers, and dead brokers that are still in the
+    /// spec.
     fn show_brokers(&mut self) {
         let stays = |id: &i32, broker: &BrokerInfo| {
             broker.alive || self.wanted.as_ref().is_none_or(|wanted| wanted.contains(id))
@@ -395,35 +399,36 @@ impl Picture {
     }
 }
 
-/// The entries of a Secret; one that cannot be read takes no other with it.
+/// Parses the credentials in a Secret, skipping invalid entries.
 fn credentials(secret: &Secret) -> impl Iterator<Item = UserCredentials> {
     let entries = secret.data.iter().flatten().filter(|(key, _)| *key != MIRRORS_KEY);
     entries.filter_map(|(key, entry)| match serde_json::from_slice(&entry.0) {
         Ok(credentials) => Some(credentials),
         Err(error) => {
-            // Its text may quote what stands there.
+            // The error's message may quote the secret.
             let error = error.classify();
             warn!(
                 key,
                 ?error,
-                "what a user's password is checked against cannot be read: they cannot log in with it"
+                "invalid entry in the credentials Secret; this user cannot authenticate with a password"
             );
             None
         }
     })
 }
 
-/// A broker as its Lease describes it; none where it has no endpoint that can be read.
+/// Returns the broker that a Lease describes, or `None` if it has no valid endpoint.
 fn broker_info(lease: &Lease) -> Option<BrokerInfo> {
     let (host, port) = lease.annotations().get(names::ENDPOINT)?.rsplit_once(':')?;
-    // What the operator knows of the node counts where the broker itself knows nothing.
+    // The zone that the operator read from the node applies if the broker has no rack.
     let mut rack = [names::RACK, names::ZONE].iter().filter_map(|name| lease.annotations().get(*name));
     let rack = rack.find(|rack| !rack.is_empty());
     let offline = lease.annotations().get(names::OFFLINE_PARTITIONS).and_then(|text| text.parse().ok());
     let note = |name: &str| lease.annotations().get(name);
     let epoch = record::epoch(lease);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, epoch));
-    // Where a broker of the first release has taken over, which says nothing of them, they are those of a former life.
+    // A broker of the first release does not write the features, so any that are present are from an earlier
+    // incarnation.
     let features = note(names::FEATURES).filter(|_| internal.is_some());
     Some(BrokerInfo {
         host: Some(Arc::from(host)),

@@ -1,4 +1,4 @@
-//! This broker's name and place in its cluster, and what it tells the others about itself.
+//! This broker's identity in its cluster, and the labels and annotations that it publishes.
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
@@ -10,10 +10,10 @@ use milena_crds::{
 
 use super::lease::record::{LeaseReport, Phase};
 
-/// The environment that the operator gives a broker's container.
+/// The environment variables that the operator sets in a broker's container.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KubernetesArgs {
-    /// Name of the KafkaCluster; with it the broker takes its place in that cluster.
+    /// Name of the KafkaCluster to join.
     #[arg(long, env = "MILENA_CLUSTER", hide = true)]
     pub cluster: Option<String>,
     /// Namespace of the KafkaCluster.
@@ -22,7 +22,7 @@ pub struct KubernetesArgs {
     /// Name of this pod, `<cluster>-<broker id>`.
     #[arg(long, env = "MILENA_POD_NAME", hide = true)]
     pub pod_name: Option<String>,
-    /// Address of this pod.
+    /// IP address of this pod.
     #[arg(long, env = "MILENA_POD_IP", hide = true)]
     pub pod_ip: Option<String>,
     /// Node on which this pod runs.
@@ -31,28 +31,29 @@ pub struct KubernetesArgs {
     /// Failure domain of that node.
     #[arg(long, env = "MILENA_RACK", hide = true)]
     pub rack: Option<String>,
-    /// Address of the port for brokers and the operator; where none is named, its usual port beside that of clients.
+    /// Listen address for other brokers and the operator. Defaults to the standard internal port on the
+    /// client address.
     #[arg(long, env = "MILENA_INTERNAL_LISTEN", hide = true)]
     pub internal_listen: Option<SocketAddr>,
-    /// File of settings, `key=value` a line.
+    /// Config file with one `key=value` per line.
     #[arg(long, env = "MILENA_CONFIG_FILE", hide = true)]
     pub config_file: Option<PathBuf>,
 }
 
-/// A broker's place in its cluster, fixed for the life of the process.
+/// A broker's identity in its cluster, which is fixed for the lifetime of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Name of the KafkaCluster.
     pub cluster: String,
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Name of the broker's Lease, and of its pod where that is in no pool.
+    /// Name of the broker's Lease. It is also the pod name, unless the broker is in a pool.
     pub pod: String,
-    /// Broker id (`node.id`): the number at the end of the pod's name.
+    /// Broker ID (`node.id`): the number at the end of the pod name.
     pub broker: i32,
-    /// Address of the pod, where it is known.
+    /// IP address of the pod, if known.
     pub pod_ip: Option<String>,
-    /// Failure domain (`broker.rack`), where there is one.
+    /// Failure domain (`broker.rack`), if any.
     pub rack: Option<String>,
 }
 
@@ -60,7 +61,7 @@ impl Place {
     /// Reads what the operator put into the container's environment.
     ///
     /// # Errors
-    /// Names the variable that is missing or does not fit.
+    /// A variable is missing or invalid. The message names it.
     pub fn from_args(args: &KubernetesArgs) -> Result<Place, String> {
         let given = |value: &Option<String>| value.clone().filter(|text| !text.is_empty());
         let needed = |value: &Option<String>, variable: &str| {
@@ -74,25 +75,25 @@ impl Place {
         let namespace = needed(&args.namespace, "MILENA_NAMESPACE")?;
         let pod = needed(&args.pod_name, "MILENA_POD_NAME")?;
         let broker = names::broker_of_pod(&cluster, &pod).ok_or_else(|| {
-            format!("MILENA_POD_NAME is '{pod}'; a broker of this cluster is '{cluster}-' and a number")
+            format!("MILENA_POD_NAME is '{pod}'; expected '{cluster}-' followed by the broker ID")
         })?;
         let pod = names::lease(&cluster, broker);
         Ok(Place { cluster, namespace, pod, broker, pod_ip: given(&args.pod_ip), rack: given(&args.rack) })
     }
 
-    /// Host name that clients are told.
+    /// Returns the host name that is advertised to clients.
     pub fn host(&self) -> String {
         names::broker_host(&self.cluster, &self.namespace, self.broker)
     }
 
-    /// Labels of the broker's Lease.
+    /// Returns the labels of the broker's Lease.
     pub fn labels(&self) -> BTreeMap<String, String> {
         [(names::CLUSTER, self.cluster.clone()), (names::BROKER, self.broker.to_string())]
             .map(|(name, value)| (name.to_owned(), value))
             .into()
     }
 
-    /// Annotations of the broker's Lease. None of a value takes an annotation of a former life away.
+    /// Returns the annotations of the broker's Lease. A value of `None` removes the annotation.
     pub fn annotations(
         &self,
         generation: Generation,

@@ -1,5 +1,7 @@
-//! The plans of mirrors, from the operator's records in the Secret of credentials. A plan is on this broker's disk before it is
-//! acted on: a broker that starts while the API server is away holds what it held (rule 15).
+//! Mirror plans, which the operator publishes in the credentials Secret.
+//!
+//! The broker writes a plan to disk before it acts on it, so it blocks the same writes after a restart while
+//! the API server is down (rule 15).
 
 use std::{
     fs, io,
@@ -12,18 +14,19 @@ use milena_control::{cluster::ClusterImage, private_file};
 use milena_crds::mirror::{MIRRORS_KEY, MirrorPlan, MirrorPlans, MirrorRecords, Phase, plans_of};
 use tracing::warn;
 
-/// Its file in the first log directory.
+/// Name of the cache file in the first log directory.
 const FILE: &str = "last-known-mirrors";
-/// Largest file that is read, in bytes: more than a Secret holds.
+/// Maximum size of the cache file in bytes, which exceeds the size limit of a Secret.
 const MAX_BYTES: u64 = 2 * 1024 * 1024;
 
-/// The plans in a Secret; none where they cannot be read, or it was made anew and the operator has not put them back yet.
+/// Returns the plans in a Secret, or `None` if they are invalid or the operator has not yet written them to a
+/// re-created Secret.
 pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
-    // Its text may quote what stands there.
+    // The error's message may quote the secret.
     let unreadable =
-        |error: &serde_json::Error| warn!(error = ?error.classify(), "the plans of mirrors stay as they are");
+        |error: &serde_json::Error| warn!(error = ?error.classify(), "invalid mirror plans in the credentials Secret; keeping the current plans");
     records.inspect_err(unreadable).ok().map(|records| plans_of(&records))
 }
 
@@ -31,27 +34,27 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
 pub struct KnownPlans {
     file: PathBuf,
     shown: Arc<MirrorPlans>,
-    /// The file says something else.
+    /// Whether the file is out of date.
     is_behind: bool,
 }
 
 impl KnownPlans {
-    /// Begins with what is remembered in that log directory.
+    /// Starts from the cache in the given log directory.
     pub fn remembered(dir: &Path) -> KnownPlans {
         let file = dir.join(FILE);
         let shown = read_file(&file).unwrap_or_else(|error| {
-            warn!(path = %file.display(), %error, "the plans of mirrors that this broker knew cannot be read");
+            warn!(path = %file.display(), %error, "failed to read the cached mirror plans");
             MirrorPlans::new()
         });
         KnownPlans { file, shown: Arc::new(shown), is_behind: false }
     }
 
-    /// Whether [`KnownPlans::admit`] has to be called again although nothing changes.
+    /// Returns whether [`KnownPlans::admit`] must be called again to retry a failed write.
     pub fn is_behind(&self) -> bool {
         self.is_behind
     }
 
-    /// The picture with the plans that may be acted on. Blocks on the disk where they change.
+    /// Returns the image with the plans that the broker may act on. Blocks on disk I/O if they changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
@@ -69,11 +72,12 @@ impl KnownPlans {
         Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
     }
 
-    /// Where the disk refuses, this broker takes part in no round: it could forget what it has reported.
+    /// Stores the plans. If that fails, the broker joins no cutover or failback round, because it could
+    /// forget what it reported.
     fn remember(&mut self, plans: MirrorPlans) {
         let written = write_file(&self.file, &plans);
         if let (Err(error), false) = (&written, self.is_behind) {
-            warn!(path = %self.file.display(), %error, "the plans of mirrors cannot be kept on disk: no cut begins meanwhile");
+            warn!(path = %self.file.display(), %error, "failed to write the mirror plans to disk; no cutover can start until this succeeds");
         }
         self.is_behind = written.is_err();
         let is_calm = |plan: &MirrorPlan| matches!(plan.phase, Phase::Following | Phase::Here);
@@ -83,8 +87,8 @@ impl KnownPlans {
     }
 }
 
-/// Plans and partitions come by two watches. A broker that is told that the way back is over before it sees `mirror=` would
-/// take records that the source never gets.
+/// Returns whether a plan ends a failback before the partitions are marked with `mirror=`. Plans and
+/// partitions arrive on separate watches, and acting early would accept records that never reach the source.
 fn comes_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning
@@ -146,7 +150,7 @@ mod tests {
         assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Returning);
         assert_eq!(phase(&plans.admit(image(Phase::Following, ""))), Phase::Returning);
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
-        // Also by a broker that starts without the API server.
+        // The same holds after a restart without the API server.
         let mut plans = KnownPlans::remembered(dir.path());
         let remembered = Arc::new(ClusterImage { from_memory: true, ..Default::default() });
         assert_eq!(phase(&plans.admit(remembered)), Phase::Returning);

@@ -1,4 +1,4 @@
-//! What the API server answers, as Kafka's errors.
+//! Maps API server errors to Kafka errors.
 
 use kafka_protocol::ResponseError;
 use kube::core::Status;
@@ -7,10 +7,10 @@ use milena_kubeclient::never_connected;
 
 use super::outage::causes;
 
-/// Longest message that is handed on, in characters.
+/// Maximum length of a message passed on to clients, in characters.
 const MAX_MESSAGE: usize = 500;
 
-/// Where a field that was refused belongs in Kafka's errors; the first that fits counts.
+/// The Kafka error for each invalid field. The first matching prefix wins.
 const FIELDS: &[(&str, ResponseError)] = &[
     ("spec.partitions", ResponseError::InvalidPartitions),
     ("spec.replicas", ResponseError::InvalidReplicationFactor),
@@ -19,14 +19,14 @@ const FIELDS: &[(&str, ResponseError)] = &[
     ("metadata.name", ResponseError::InvalidTopicException),
 ];
 
-/// What can be done about an error of the API server's client.
+/// A failed API request, classified by whether it took effect.
 #[derive(Debug)]
 pub enum Failure {
-    /// Nothing was done: it is worth another attempt.
+    /// The request had no effect and can be retried.
     Unreachable(String),
-    /// It is not known whether it was done.
+    /// The request may or may not have taken effect.
     Unknown(String),
-    /// The API server refused.
+    /// The API server rejected the request.
     Refused(Box<Status>),
 }
 
@@ -47,14 +47,14 @@ impl From<kube::Error> for Failure {
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Refusal {
         match failure {
-            // Clients try this one again, and it says that nothing was done.
+            // Clients retry this error, and it tells them that nothing was changed.
             Failure::Unreachable(why) => Refusal::new(
                 ResponseError::NotController,
                 format!("The Kubernetes API server cannot be reached: {why}"),
             ),
             Failure::Unknown(why) => Refusal::new(
                 ResponseError::RequestTimedOut,
-                format!("The Kubernetes API server gave no answer, the change may or may not be made: {why}"),
+                format!("The Kubernetes API server did not respond, so the change may or may not have been applied: {why}"),
             ),
             Failure::Refused(status) => refused(&status),
         }
@@ -67,21 +67,22 @@ fn refused(status: &Status) -> Refusal {
         400 | 422 => Refusal::new(code_of_fields(status), message),
         401 | 403 => Refusal::new(
             ResponseError::PolicyViolation,
-            format!("Kubernetes does not let this broker do it: {message}"),
+            format!("Kubernetes denied the broker's request: {message}"),
         ),
         404 => Refusal::new(ResponseError::UnknownTopicOrPartition, message),
         409 => Refusal::new(
             ResponseError::RequestTimedOut,
-            format!("The object kept changing meanwhile; try again: {message}"),
+            format!("The object was modified concurrently; try again: {message}"),
         ),
         _ => Refusal::new(
             ResponseError::UnknownServerError,
-            format!("The Kubernetes API server refused: {message}"),
+            format!("The Kubernetes API server rejected the request: {message}"),
         ),
     }
 }
 
-/// The causes one by one where there are some, which leaves out what object of what kind was written.
+/// Returns the individual causes if there are any, because they omit the object's kind and name. Otherwise
+/// returns the message.
 fn reasons(status: &Status) -> String {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let causes: Vec<&str> =
@@ -89,7 +90,7 @@ fn reasons(status: &Status) -> String {
     if causes.is_empty() { status.message.clone() } else { causes.join("; ") }
 }
 
-/// Without `Invalid value: "object": ` before the text of a rule.
+/// Strips the prefix `Invalid value: "object": ` from a validation rule's message.
 fn plain(message: &str) -> &str {
     let rule = message.strip_prefix("Invalid value: \"").and_then(|rest| rest.split_once("\": "));
     rule.map_or(message, |(_, text)| text)

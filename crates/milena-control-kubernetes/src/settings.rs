@@ -1,4 +1,4 @@
-//! Settings of brokers and groups that Kafka's clients change: they are kept in the KafkaCluster.
+//! Applies Kafka clients' changes of broker and group configs to the KafkaCluster.
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -21,30 +21,31 @@ use super::{
     topics::{Repeat, within},
 };
 
-/// How often a change is tried that others keep overtaking. All brokers may write at once, when a tool throttles each.
+/// Maximum number of retries after a conflict. All brokers may write at once, for example when a tool sets a
+/// throttle on each.
 const CONFLICTS: u64 = 64;
-/// Longest pause before it is tried again, in milliseconds; each is random, for brokers not to meet again.
+/// Maximum delay before a retry, in milliseconds. The delay is random, so that brokers do not conflict again.
 const LONGEST_PAUSE: u64 = 100;
 
-/// The settings in one cluster's object.
+/// Writes dynamic configs to one KafkaCluster.
 pub struct Settings {
     api: Api<KafkaCluster>,
     cluster: String,
 }
 
 impl Settings {
-    /// Those of the cluster that the broker is in.
+    /// Creates a writer for this broker's cluster.
     pub fn new(client: Client, place: &Place) -> Settings {
         Settings { api: Api::namespaced(client, &place.namespace), cluster: place.cluster.clone() }
     }
 
-    /// Sets and resets settings of one broker or group, or of all brokers, in the object as it is in the API server
-    /// now, and only if it is still that.
+    /// Sets and deletes configs of one broker, one group or all brokers, with a compare-and-swap on the
+    /// current KafkaCluster.
     ///
     /// # Errors
-    /// What the API server refuses, NOT_CONTROLLER or REQUEST_TIMED_OUT where it does not answer.
+    /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
     pub async fn alter(&self, entity: Entity<'_>, changes: &ConfigChanges) -> Result<(), Refusal> {
-        // A field that the definition lacks would be dropped without a word otherwise.
+        // Without strict validation, a field that the CRD lacks would be dropped silently.
         let parameters = PatchParams {
             field_manager: Some(MANAGER.to_owned()),
             field_validation: Some(ValidationDirective::Strict),
@@ -54,7 +55,7 @@ impl Settings {
         loop {
             let found = within(Repeat::Always, || self.api.get_opt(&self.cluster)).await?;
             let found = found.ok_or_else(|| {
-                let message = format!("There is no KafkaCluster {} any more.", self.cluster);
+                let message = format!("KafkaCluster {} no longer exists.", self.cluster);
                 Refusal::new(ResponseError::InvalidRequest, message)
             })?;
             let Some(spec) = merge(&found.spec, entity, changes) else { return Ok(()) };
@@ -73,7 +74,7 @@ impl Settings {
     }
 }
 
-/// What is merged into the spec; none where that says it already.
+/// Returns the merge patch for the spec, or `None` if nothing changes.
 fn merge(spec: &KafkaClusterSpec, entity: Entity<'_>, changes: &ConfigChanges) -> Option<Value> {
     let before = cluster::Settings::of(spec);
     let mut after = before.clone();
@@ -81,7 +82,7 @@ fn merge(spec: &KafkaClusterSpec, entity: Entity<'_>, changes: &ConfigChanges) -
     if after == before {
         return None;
     }
-    // A broker or group without settings of its own is not named.
+    // Remove the entry of a broker or group that has no overrides left.
     let unless_empty = |has_any: bool| if has_any { json!(changes) } else { Value::Null };
     Some(match entity {
         Entity::AllBrokers => json!({ "config": changes }),

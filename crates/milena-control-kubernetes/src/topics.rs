@@ -1,4 +1,4 @@
-//! KafkaTopic objects made, changed and deleted on behalf of Kafka clients.
+//! Creates, updates and deletes KafkaTopics on behalf of Kafka clients.
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
@@ -21,25 +21,25 @@ use super::{
     refusal::Failure,
 };
 
-/// A request is given up after so long, attempts and pauses together.
+/// Timeout for a request, including retries.
 const TOPIC_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two attempts at an API server that cannot be reached.
+/// Delay between attempts while the API server is unreachable.
 const TOPIC_REQUEST_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// How often a change is tried that others keep overtaking.
+/// Maximum number of attempts for an update that conflicts with other writers.
 const CONFLICTS: usize = 8;
 
 /// The KafkaTopics of one cluster.
 pub struct Topics {
     api: Api<KafkaTopic>,
     cluster: String,
-    /// Annotation of the objects made here: this broker's pod.
+    /// This broker's pod name, for the `CREATED_BY` annotation.
     maker: String,
     index: Arc<RwLock<Index>>,
     owner: Owner,
 }
 
 impl Topics {
-    /// The KafkaTopics of `cluster`; `index` is kept in line with a watch.
+    /// Creates a client for the KafkaTopics of `cluster`. A watch must keep `index` up to date.
     pub fn new(
         client: Client,
         namespace: &str,
@@ -51,15 +51,16 @@ impl Topics {
         Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index, owner: Owner::default() }
     }
 
-    /// The same, whose new objects have that owner once there is one.
+    /// Sets the owner of new objects. It applies once `owner` has a value.
     pub fn owned_by(self, owner: Owner) -> Topics {
         Topics { owner, ..self }
     }
 
-    /// Makes a KafkaTopic; answers the topic's id.
+    /// Creates a KafkaTopic and returns the topic ID.
     ///
     /// # Errors
-    /// TOPIC_ALREADY_EXISTS, what the API server refuses, NOT_CONTROLLER or REQUEST_TIMED_OUT where it does not answer.
+    /// `TOPIC_ALREADY_EXISTS`, a rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if
+    /// it does not respond.
     pub async fn create(&self, topic: &NewTopic) -> Result<Uuid, Refusal> {
         if let Some(earlier) = &topic.earlier
             && let Some(replaced) = earlier.replaces
@@ -82,11 +83,11 @@ impl Topics {
                 Err(failure) => return Err(failure.into()),
             }
             self.check_free(&name, &topic.name).await?;
-            // The object is another topic, for instance of another cluster in this namespace.
+            // The object describes another topic, for example one of another cluster in this namespace.
         }
         let message = format!(
-            "No KafkaTopic can be made for topic '{}': both names that it could have are taken by other topics. Make \
-             one under another name, with spec.topicName: {}.",
+            "Cannot create a KafkaTopic for topic '{}': both possible object names are taken by other topics. \
+                         Create one under another name, with spec.topicName: {}.",
             topic.name, topic.name
         );
         Err(Refusal::new(ResponseError::PolicyViolation, message))
@@ -102,10 +103,10 @@ impl Topics {
         }
     }
 
-    /// Has the KafkaTopic of one topic be that of a deleted one, with all that it said.
+    /// Restores a deleted topic, with its spec and annotations, into the KafkaTopic of the topic `replaced`.
     async fn replace(&self, replaced: Uuid, topic: &NewTopic, earlier: &Earlier) -> Result<Uuid, Refusal> {
         self.change(replaced, |there| {
-            // What a merge does not name stays.
+            // A merge patch keeps the keys that it does not name, so delete the old ones explicitly.
             let mut config: BTreeMap<&String, Option<&str>> =
                 there.spec.config.keys().map(|name| (name, None)).collect();
             config.extend(topic.config.iter().map(|(name, value)| (name, Some(value.as_str()))));
@@ -120,10 +121,10 @@ impl Topics {
         Ok(earlier.id)
     }
 
-    /// Raises the number of partitions; the new ones are to be on the brokers that are named for them, if some are.
+    /// Increases the partition count. `assignment` optionally names the brokers for the new partitions.
     ///
     /// # Errors
-    /// INVALID_PARTITIONS where the topic has more already, else as [`Topics::create`].
+    /// `INVALID_PARTITIONS` if the topic already has more, otherwise as for [`Topics::create`].
     pub async fn grow(&self, id: Uuid, count: i32, assignment: &Moves) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let annotations = wanted::growth(topic, count, assignment)?;
@@ -133,10 +134,10 @@ impl Topics {
         .await
     }
 
-    /// Sets and resets settings.
+    /// Sets and deletes topic configs.
     ///
     /// # Errors
-    /// INVALID_CONFIG, else as [`Topics::create`].
+    /// `INVALID_CONFIG`, otherwise as for [`Topics::create`].
     pub async fn alter(&self, id: Uuid, changes: &ConfigChanges) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let same = |(name, value): (&String, &Option<String>)| {
@@ -151,7 +152,7 @@ impl Topics {
         .await
     }
 
-    /// Makes a topic a mirror's.
+    /// Assigns a topic to a mirror.
     ///
     /// # Errors
     /// As [`Topics::create`].
@@ -159,7 +160,8 @@ impl Topics {
         self.change(id, |_| Ok(Some(Merge::Annotations(json!(mirrored.annotations()))))).await
     }
 
-    /// Asks the operator, by an annotation, to move partitions. What was asked before and has not begun is kept.
+    /// Requests a reassignment from the operator through an annotation. Earlier requests that have not
+    /// started are kept.
     ///
     /// # Errors
     /// As [`Topics::create`].
@@ -175,10 +177,11 @@ impl Topics {
         .await
     }
 
-    /// Deletes the object of that topic, and answers its uid; none where it was gone already, or may have been.
+    /// Deletes the topic's KafkaTopic and returns its UID, or `None` if it was or may have been deleted
+    /// already.
     ///
     /// # Errors
-    /// What the API server refuses, NOT_CONTROLLER or REQUEST_TIMED_OUT where it does not answer.
+    /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
     pub async fn delete(&self, id: Uuid) -> Result<Option<Uuid>, Refusal> {
         let Some((name, entry)) = self.find(id) else { return Ok(None) };
         let deleted = Uuid::parse_str(&entry.uid).ok();
@@ -189,14 +192,14 @@ impl Topics {
         };
         match within(Repeat::Always, || self.api.delete(&name, &parameters)).await {
             Ok(_) => Ok(deleted),
-            // Gone, or gone and made anew by another client.
+            // The object was deleted, and possibly re-created by another client.
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(None),
             Err(failure) => Err(failure.into()),
         }
     }
 
-    /// Changes a topic's object as it is in the API server now, and only if it is still that: `change` answers what to
-    /// merge into it, or none where nothing is to be done.
+    /// Updates the topic's current KafkaTopic with a compare-and-swap. `change` returns the merge patch, or
+    /// `None` if nothing needs to change.
     pub(super) async fn change(
         &self,
         id: Uuid,
@@ -258,38 +261,38 @@ impl Topics {
     }
 }
 
-/// What is merged into an object.
+/// A merge patch for a KafkaTopic.
 pub(super) enum Merge {
-    /// Into its spec.
+    /// Patches the spec.
     Spec(Value),
-    /// Into its annotations.
+    /// Patches the annotations.
     Annotations(Value),
-    /// Into both.
+    /// Patches both.
     Both {
-        /// Into the annotations.
+        /// The patch for the annotations.
         annotations: Value,
-        /// Into the spec.
+        /// The patch for the spec.
         spec: Value,
     },
 }
 
-/// Annotation of KafkaTopics and KafkaUsers that a Kafka client asked for: the broker that it asked.
+/// Annotation of KafkaTopics and KafkaUsers created for a Kafka client: the broker that handled the request.
 pub(super) const CREATED_BY: &str = "milena.dev/created-by-client-of";
 
 fn parameters() -> PostParams {
     PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() }
 }
 
-/// Whether a call can be repeated when it is not known whether it was carried out.
+/// When a request may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repeat {
-    /// It does nothing the second time.
+    /// After any transient failure, because the request is idempotent.
     Always,
-    /// Only if it was not.
+    /// Only if it certainly had no effect.
     Undone,
 }
 
-/// Calls the API server, again where that may help, within [`TOPIC_REQUEST_TIMEOUT`].
+/// Calls the API server, and retries transient failures for up to [`TOPIC_REQUEST_TIMEOUT`].
 pub(super) async fn within<T, F>(repeat: Repeat, call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = kube::Result<T>>,
@@ -301,9 +304,9 @@ where
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(error)) => Failure::from(error),
             Err(_) => {
-                // What the attempt that was cut off has done does not matter where it can be repeated.
+                // For an idempotent request, the outcome of the interrupted attempt does not matter.
                 let known = last.filter(|_| repeat == Repeat::Always);
-                let silence = || Failure::Unknown(format!("nothing came within {TOPIC_REQUEST_TIMEOUT:?}"));
+                let silence = || Failure::Unknown(format!("no response within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));
             }
         };
@@ -328,11 +331,11 @@ fn exists(topic: &str, object: &str) -> Refusal {
 }
 
 fn gone(id: Uuid) -> Refusal {
-    let message = format!("There is no KafkaTopic for topic id {id} any more.");
+    let message = format!("The KafkaTopic for topic ID {id} no longer exists.");
     Refusal::new(ResponseError::UnknownTopicOrPartition, message)
 }
 
 fn nameless(object: &str) -> Refusal {
-    let message = format!("The API server made KafkaTopic {object} without a uid.");
+    let message = format!("The API server created KafkaTopic {object} without a UID.");
     Refusal::new(ResponseError::UnknownServerError, message)
 }

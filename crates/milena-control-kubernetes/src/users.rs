@@ -1,5 +1,5 @@
-//! What Kafka clients change about users: in the KafkaUsers, the KafkaCluster, and the Secret with what passwords are checked
-//! against.
+//! Applies Kafka clients' changes of ACLs, quotas and credentials to the KafkaUsers, the KafkaCluster and the
+//! credentials Secret.
 
 use std::{
     fmt::Debug,
@@ -38,9 +38,9 @@ use super::{
     topics::{CREATED_BY, Repeat, within},
 };
 
-/// How often a change is tried that others keep overtaking.
+/// Maximum number of retries after a conflict.
 const CONFLICTS: u64 = 64;
-/// Longest pause before it is tried again, in milliseconds; each is random, for brokers not to meet again.
+/// Maximum delay before a retry, in milliseconds. The delay is random, so that brokers do not conflict again.
 const LONGEST_PAUSE: u64 = 100;
 
 /// The users of one cluster.
@@ -49,14 +49,14 @@ pub struct Users {
     clusters: Api<KafkaCluster>,
     secrets: Api<Secret>,
     cluster: String,
-    /// Annotation of the objects made here: this broker's pod.
+    /// This broker's pod name, for the `CREATED_BY` annotation.
     maker: String,
     images: watch::Receiver<Arc<ClusterImage>>,
     owner: Owner,
 }
 
 impl Users {
-    /// Those of the cluster that the broker is in, as `images` show them.
+    /// Creates a client for the users of this broker's cluster, which it looks up in `images`.
     pub fn new(
         client: Client,
         place: &Place,
@@ -74,10 +74,10 @@ impl Users {
         }
     }
 
-    /// Changes the KafkaUser of a user, which is made where there is none.
+    /// Updates a user's KafkaUser, and creates it if necessary.
     ///
     /// # Errors
-    /// What the API server refuses, NOT_CONTROLLER or REQUEST_TIMED_OUT where it does not answer.
+    /// A rejection by the API server, or `NOT_CONTROLLER` or `REQUEST_TIMED_OUT` if it does not respond.
     pub async fn alter(&self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let users = self.images.borrow().users.clone();
         let objects: Vec<String> = users.of_user(user).map(|(name, _)| name.to_string()).collect();
@@ -103,7 +103,7 @@ impl Users {
                 Err(Failure::Refused(status)) if status.code == 404 => return Err(undefined()),
                 Err(failure) => return Err(failure.into()),
             }
-            // Another broker was faster, or it is another user.
+            // Another broker created the object first, or it describes another user.
             let other = within(Repeat::Always, || self.users.get_opt(&name)).await?;
             let is_it = |other: &KafkaUser| other.cluster_name() == self.cluster && other.user_name() == user;
             if other.is_some_and(|other| is_it(&other)) {
@@ -111,8 +111,8 @@ impl Users {
             }
         }
         let message = format!(
-            "No KafkaUser can be made for user '{user}': both names that it could have are taken. Make one under another \
-             name, with spec.userName."
+            "Cannot create a KafkaUser for user '{user}': both possible object names are taken. Create one under \
+                         another name, with spec.userName."
         );
         Err(Refusal::new(ResponseError::PolicyViolation, message))
     }
@@ -148,7 +148,7 @@ impl Users {
         }
     }
 
-    /// Changes an object, and deletes it where it was made for a client and says nothing any more.
+    /// Updates a KafkaUser, and deletes it if it was created for a Kafka client and is now empty.
     async fn edit(&self, name: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let changed = change_spec(&self.users, name, |user| edit.apply(&mut user.spec)).await?;
         let Some(user) = changed.filter(|user| is_empty(&user.spec)) else { return Ok(()) };
@@ -159,13 +159,13 @@ impl Users {
         let parameters = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
         match within(Repeat::Always, || self.users.delete(name, &parameters)).await {
             Ok(_) => Ok(()),
-            // Gone, or it says something again.
+            // The object was deleted or updated meanwhile.
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(()),
             Err(failure) => Err(failure.into()),
         }
     }
 
-    /// Changes quotas, where they belong.
+    /// Updates quotas: a named user's in the KafkaUser, all others in the KafkaCluster.
     ///
     /// # Errors
     /// As [`Users::alter`].
@@ -184,13 +184,13 @@ impl Users {
         change_spec(&self.clusters, &self.cluster, change).await.map(|_| ())
     }
 
-    /// Changes what a user's passwords are checked against.
+    /// Updates a user's SCRAM credentials in the Secret.
     ///
     /// # Errors
     /// As [`Users::alter`].
     pub async fn alter_credentials(&self, user: &str, edit: &CredentialEdit) -> Result<(), Refusal> {
         let key = entry_key(user).ok_or_else(|| {
-            let message = "The user's name is too long for a key of a Secret.";
+            let message = "The user name is too long to be a key in a Secret.";
             Refusal::new(ResponseError::UnacceptableCredential, message)
         })?;
         let (name, parameters) = (names::credentials_secret(&self.cluster), parameters());
@@ -198,7 +198,7 @@ impl Users {
         loop {
             let secret = within(Repeat::Always, || self.secrets.get_opt(&name)).await?.ok_or_else(|| {
                 let message = format!(
-                    "There is no Secret {name} yet: the operator makes it; look at the KafkaCluster's conditions."
+                    "The operator has not created Secret {name} yet; check the KafkaCluster's conditions."
                 );
                 Refusal::new(ResponseError::NotController, message)
             })?;
@@ -217,12 +217,12 @@ impl Users {
 }
 
 fn undefined() -> Refusal {
-    let message = "Kubernetes does not know KafkaUsers: apply the definitions of this version of Milena.";
+    let message = "The KafkaUser CRD is not installed: apply the CRDs of this version of Milena.";
     Refusal::new(ResponseError::InvalidRequest, message)
 }
 
 fn parameters() -> PatchParams {
-    // A field that the definition lacks would be dropped without a word otherwise.
+    // Without strict validation, a field that the CRD lacks would be dropped silently.
     PatchParams {
         field_manager: Some(MANAGER.to_owned()),
         field_validation: Some(ValidationDirective::Strict),
@@ -230,7 +230,8 @@ fn parameters() -> PatchParams {
     }
 }
 
-/// Waits a moment where another was faster.
+/// Sleeps for a random delay after a conflict. Returns any other failure, or a conflict when the retries are
+/// exhausted.
 async fn pause(failure: Failure, attempts: &mut u64) -> Result<(), Refusal> {
     match failure {
         Failure::Refused(status) if status.code == 409 && *attempts < CONFLICTS => {
@@ -243,8 +244,8 @@ async fn pause(failure: Failure, attempts: &mut u64) -> Result<(), Refusal> {
     }
 }
 
-/// Changes an object's spec as it is in the API server now, and only if it is still that. The answer is the object after it;
-/// none where there is no such object.
+/// Updates an object's current spec with a compare-and-swap. Returns the updated object, or `None` if it does
+/// not exist.
 async fn change_spec<K>(api: &Api<K>, name: &str, change: impl Fn(&mut K)) -> Result<Option<K>, Refusal>
 where
     K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Serialize,
@@ -268,8 +269,8 @@ where
     }
 }
 
-/// What makes the new value of the old one where it is merged into it (RFC 7386); none where they are the same. Fields that
-/// this version does not know are in neither, and stay.
+/// Returns the JSON merge patch (RFC 7386) from `old` to `new`, or `None` if they are equal. Fields that this
+/// version does not know are in neither value, so the patch preserves them.
 fn difference(old: &Value, new: &Value) -> Option<Value> {
     let (Value::Object(old), Value::Object(new)) = (old, new) else {
         return (old != new).then(|| new.clone());

@@ -1,4 +1,4 @@
-//! What the API server shows of this cluster: one stream of changes out of a watch for each kind of object.
+//! Watches each kind of object that belongs to the cluster, and merges the events into one stream of changes.
 
 mod leases;
 
@@ -40,14 +40,14 @@ use super::{
 
 pub use leases::operator_judges;
 
-/// Length of one watch in seconds; a connection that was cut without a word is noticed when it is over.
+/// Duration of one watch request in seconds. A silently dropped connection is noticed when it ends.
 const WATCH_SECONDS: u32 = 30;
 
-/// So long after objects of ours have gone it is asked whether their definition is there: where it is about to go, the API server
-/// takes them away one by one, and says so of the definition a moment later.
+/// Delay between the deletion of a custom resource and the check that its CRD still exists. When a CRD is
+/// deleted, the API server deletes its objects one by one and updates discovery slightly later.
 const DOUBT: Duration = Duration::from_secs(1);
 
-/// What one watch brings.
+/// The events of one watch.
 type Events<K> = BoxStream<'static, watcher::Result<Event<Guarded<K>>>>;
 
 /// A change of any of the objects.
@@ -63,30 +63,31 @@ pub enum Change {
     Lease(ObjectChange<Lease>),
     /// A KafkaUser.
     User(ObjectChange<KafkaUser>),
-    /// The Secret with what passwords are checked against.
+    /// The credentials Secret.
     Credentials(ObjectChange<Secret>),
 }
 
-/// A change of an object, or of what is known of all of its kind.
+/// A change of an object, or of the state of its watch.
 #[derive(Debug)]
 pub enum ObjectChange<K> {
     /// The object is new, or has changed, or was listed again.
     Applied(Box<K>),
-    /// The object of that name is gone.
+    /// The object with this name was deleted.
     Gone(String),
     /// A list is complete.
     Listed,
     /// Every change up to this resourceVersion has been delivered.
     Reached(u64),
-    /// The watch broke: what is known may be old.
+    /// The watch failed, so the known state may be stale.
     Broken,
-    /// The API server does not have that kind, or does not show it to this broker: an older operator and older definitions know
-    /// nothing of users.
+    /// The kind does not exist or is forbidden. For example, older operators and CRDs do not support users.
     Refused,
 }
 
-/// All changes of a cluster's objects, for ever. `registered` tells when the API server goes back in time: watches know
-/// nothing of it, and would wait for versions that are long to come.
+/// Returns an endless stream of changes to the cluster's objects.
+///
+/// `registered` signals etcd restores. The watches cannot detect those, and would wait for resourceVersions
+/// far in the future.
 pub fn changes(
     client: &Client,
     place: &Place,
@@ -116,7 +117,7 @@ pub fn changes(
             .map(Change::Lease)
             .boxed(),
         watch_objects(client, namespace, of_cluster, &registered, None).map(Change::Partitions).boxed(),
-        // Whatever they ask for, they belong to the cluster that their status names.
+        // No field selector: a KafkaTopic belongs to the cluster in its status, whatever its spec says.
         watch_objects(client, namespace, Config::default(), &registered, None).map(Change::Topic).boxed(),
         watch_objects(client, namespace, Config::default(), &registered, optional.clone())
             .map(Change::User)
@@ -126,9 +127,11 @@ pub fn changes(
     stream::select_all(streams)
 }
 
-/// One watch. It begins with a list that is read past every cache, as kube does by default: rules 3 and 13 count on it.
-/// An object that does not fit its type is left out, and hides no other. One that went with the definition of its kind stays as
-/// it was: nobody has deleted it.
+/// Watches one kind, starting with a consistent list. That is kube's default, and rules 3 and 13 depend on
+/// it.
+///
+/// An object that cannot be deserialized is skipped without affecting the others. An object that is removed
+/// together with its CRD keeps its last state, because nobody deleted it deliberately.
 ///
 /// `needed` is set for kinds that the Role grants only if the cluster needs them. While it is false, a 403 is expected.
 pub fn watch_objects<K>(
@@ -151,7 +154,7 @@ where
     watch_again_and_again(client, registered, needed, Box::new(move || events(&api, config.clone())))
 }
 
-/// A list, and what changes after it.
+/// Lists the objects and then watches them, with backoff.
 pub fn events<K>(api: &Api<K>, config: Config) -> BoxStream<'static, watcher::Result<Event<K>>>
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
@@ -169,7 +172,7 @@ where
     K: Resource<DynamicType = ()> + Send + 'static,
 {
     let registered = registered.clone();
-    // One watch after the other: each begins with a list, and ends when the API server went back in time.
+    // Each watch starts with a list and ends when etcd is restored. The next one then takes over.
     let watches = stream::repeat_with(move || {
         let mut registered = registered.clone();
         let restores = registered.borrow().restores;
@@ -189,7 +192,7 @@ where
     stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) })
 }
 
-/// One kind's events, on their way to changes.
+/// Converts the watch events of one kind into changes.
 struct Watch<K> {
     client: Client,
     events: Events<K>,
@@ -215,8 +218,8 @@ impl<K: Resource<DynamicType = ()>> Watch<K> {
     }
 }
 
-/// Whether the API server has that kind, and goes on having it: of one that is about to go nothing can be made any more. None
-/// where it does not say.
+/// Returns whether the kind's CRD exists and is not terminating, or `None` if discovery fails. A terminating
+/// CRD lacks the `create` verb.
 async fn is_defined<K: Resource<DynamicType = ()>>(client: &Client) -> Option<bool> {
     match client.list_api_group_resources(&K::api_version(&())).await {
         Ok(found) => Some(
@@ -230,16 +233,16 @@ async fn is_defined<K: Resource<DynamicType = ()>>(client: &Client) -> Option<bo
     }
 }
 
-/// The names of one kind's objects, so that a new list shows which are gone.
+/// The names of one kind's objects, for detecting deletions after a relist.
 struct Objects<K> {
     known: HashSet<String>,
     listed: HashSet<String>,
     /// Highest resourceVersion in the list that is being received.
     listed_version: u64,
-    /// Those that are gone, and until when it is not believed.
+    /// Deleted objects that are not reported until the CRD is checked at `doubted_until`.
     doubted: HashSet<String>,
     doubted_until: Option<Instant>,
-    /// The definition has ended: what the next list lacks went with it.
+    /// Whether the CRD was deleted. Objects missing from the next list then do not count as deleted.
     undefined: bool,
     outage: Outage,
     forbidden: Forbidden,
@@ -269,11 +272,11 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
             Ok(event) => event,
             Err(error) => return self.broke(&error),
         };
-        // The start of a list is no answer of the API server yet.
+        // `Init` is emitted before the API server has responded.
         if !matches!(event, Event::Init) {
             self.forbidden.clear();
             if let Some(outage) = self.outage.ends() {
-                info!(kind = %K::kind(&()), ?outage, "the watch works again");
+                info!(kind = %K::kind(&()), ?outage, "watch recovered");
             }
         }
         // A list is sorted by name, so its versions count only when it is complete.
@@ -317,8 +320,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
                 vec![ObjectChange::Applied(Box::new(object))]
             }
             Err(error) => {
-                // What was known of it stays: less harm comes of an old state than of none.
-                warn!(kind = %K::kind(&()), name, %error, "an object that cannot be read is left out");
+                // Keep the last known state, which does less harm than none.
+                warn!(kind = %K::kind(&()), name, %error, "skipping an object that cannot be deserialized");
                 Vec::new()
             }
         }
@@ -333,13 +336,13 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         self.known.remove(&name).then_some(ObjectChange::Gone(name))
     }
 
-    /// Believes what was doubted where the kind `is_defined`; else the objects stay as they were.
+    /// Reports the pending deletions if the CRD still exists. Otherwise the objects keep their last state.
     fn settle(&mut self, is_defined: Option<bool>) -> Vec<ObjectChange<K>> {
         self.doubted_until = is_defined.is_none().then(|| Instant::now() + DOUBT);
         let Some(is_defined) = is_defined else { return Vec::new() };
         let doubted = std::mem::take(&mut self.doubted);
         if !is_defined && !doubted.is_empty() {
-            warn!(kind = %K::kind(&()), count = doubted.len(), "objects went with their definition; what is known of them stays");
+            warn!(kind = %K::kind(&()), count = doubted.len(), "objects were deleted together with their CRD; keeping their cached state");
             self.undefined = true;
             return Vec::new();
         }
@@ -355,9 +358,9 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         if is_forbidden {
             self.report_forbidden(&error);
         } else if self.outage.begins() {
-            warn!(kind = %K::kind(&()), error, "a watch broke; what is known stays as it is");
+            warn!(kind = %K::kind(&()), error, "watch failed; retrying with the cached state");
         } else {
-            debug!(kind = %K::kind(&()), error, "the watch is still broken");
+            debug!(kind = %K::kind(&()), error, "watch is still failing");
         }
         vec![if is_refused { ObjectChange::Refused } else { ObjectChange::Broken }]
     }

@@ -1,7 +1,9 @@
-//! Dead-letter topics (KIP-1191): one record for each that a share group gives up, with where it was and why.
+//! Dead-letter topics (KIP-1191): for each record that a share group gives up on, one record with its origin
+//! and the cause.
 //!
-//! The share coordinator first learns that a record is on its way there, so the next leader goes on after a crash: a dead letter
-//! may be written twice, and the record is not delivered again. While the topic is unavailable, the record stays in flight.
+//! The pending dead letter is persisted in the share coordinator first, so the next leader resumes after a
+//! crash. A dead letter may then be written twice, but the record is not redelivered. While the topic is
+//! unavailable, the record stays in flight.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
@@ -38,31 +40,31 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(2))
     .with_jitter()
     .without_max_times();
-/// How long one append may take to be replicated.
+/// Timeout for replicating one append, in milliseconds.
 const REPLICATED_MS: u16 = 10_000;
-/// How long a record may take to come from the bucket, and how often it is looked for.
+/// Timeout and poll interval for reading a record from the bucket.
 const BUCKET_WAITS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(20));
 const PRODUCE_VERSION: i16 = 9;
-/// Dead letters are sent together up to so many bytes.
+/// Maximum size of a batch of dead letters, in bytes.
 const MAX_BATCH_BYTES: usize = 1024 * 1024;
-/// What a batch may decompress to for its records to be copied.
+/// Maximum decompressed size of a batch whose records are copied, in bytes.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
-/// Most bytes of a record beside key, value and headers, and of a header beside its name and value.
+/// Maximum encoding overhead of a record and of a header, in bytes.
 const OVERHEADS: (usize, usize) = (32, 4);
 
-/// Records that have failed alike.
+/// A range of records with the same delivery count and cause of failure.
 struct Letters {
     offsets: Range<i64>,
     deliveries: i16,
     cause: Cause,
 }
 
-/// Writes a queue's dead letters as they come; ends with the queue.
+/// Writes a queue's dead letters as they occur, until the queue ends.
 pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     loop {
         queue.failed.notified().await;
         let (mut delays, mut is_reported) = (RETRY_DELAYS.build(), false);
-        // In memory of its own: most queues never need it.
+        // Boxed, because most queues never need this large future.
         while let Err(why) = Box::pin(write_waiting(queues, queue)).await {
             if queue.why_ended().is_some() {
                 return;
@@ -136,7 +138,7 @@ async fn write(
             } else {
                 None
             };
-            // One that is too long for the topic is named, and not copied.
+            // If the record is too large for the topic, the dead letter has only the headers.
             let original = original.filter(|original| HEADER_LEN + bare + original.len() <= max_bytes);
             let original = original.unwrap_or_default();
             let size = bare + original.len();
@@ -195,7 +197,7 @@ fn unfit(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(ResponseError::InvalidConfig, why.to_string())
 }
 
-/// The place for a queue's dead letters.
+/// The partition that receives a queue's dead letters.
 struct Destination {
     /// The group's config, which names the topic.
     settings: Arc<Settings>,
@@ -224,7 +226,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
     let prefix = &config.dead_letter_topic_prefix;
     if name.is_empty() || name.starts_with("__") || !name.starts_with(prefix.as_str()) {
         let why = format!(
-            "the topic '{name}' must begin with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"
+            "the dead-letter topic '{name}' must begin with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"
         );
         return Err(unfit(&why));
     }
@@ -241,7 +243,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
         }
         None => {
             let why = format!(
-                "there is no topic '{name}': make it, or set errors.deadletterqueue.auto.create.topics.enable"
+                "the dead-letter topic '{name}' does not exist: create it, or set errors.deadletterqueue.auto.create.topics.enable"
             );
             return Err(unfit(&why));
         }
@@ -254,7 +256,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
     Ok(Destination { settings, index, max_bytes: topic_config.max_message_bytes })
 }
 
-/// Appends a batch, here or at another broker, and waits until all in-sync replicas have it.
+/// Appends a batch, locally or through its leader, and waits until all in-sync replicas have it.
 async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Result<(), Refusal> {
     let late = |why: String| Refusal::new(ResponseError::RequestTimedOut, why);
     let patience = Duration::from_millis(REPLICATED_MS.into());
@@ -266,7 +268,7 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
         let produced =
             replica.produce(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch).map_err(refusal)?;
         let replicated = timeout(patience, replica.replicated(&produced)).await;
-        return replicated.map_err(|_| late(format!("{name}-{index} is not replicated")))?.map_err(refusal);
+        return replicated.map_err(|_| late(format!("{name}-{index} was not replicated in time")))?.map_err(refusal);
     }
     let partition = PartitionProduceData::default().with_index(index).with_records(Some(records));
     let topic = TopicProduceData::default()
@@ -279,7 +281,7 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
     let answer = queues.coordinators.peers().ask(leader, PRODUCE_VERSION, &request, 2 * patience).await;
     let answer = answer.map_err(|why| late(format!("broker {leader}: {why}")))?;
     let result = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-    let result = result.ok_or_else(|| late(format!("broker {leader} has answered nothing")))?;
+    let result = result.ok_or_else(|| late(format!("broker {leader} sent an empty response")))?;
     match ResponseError::try_from_code(result.error_code) {
         None => Ok(()),
         Some(code) => Err(Refusal::new(code, format!("{name}-{index}: {code}"))),
@@ -300,16 +302,16 @@ impl Original {
     }
 }
 
-/// The rest of the batch that was read last.
+/// The remaining records of the last batch read.
 #[derive(Default)]
 struct Originals {
     records: VecDeque<Original>,
-    /// The offset behind that batch.
+    /// The offset after that batch.
     end: i64,
 }
 
 impl Originals {
-    /// The record at an offset, if the log still has it. Offsets have to rise.
+    /// Returns the record at `offset` if the log still has it. Offsets must increase from call to call.
     async fn take(&mut self, queue: &Queue, offset: i64) -> Result<Option<Original>, Refusal> {
         let began = Instant::now();
         while offset >= self.end {

@@ -1,8 +1,14 @@
-//! Partitions that this broker leads, as queues for share groups (KIP-932).
+//! Serves the partitions that this broker leads to share groups (KIP-932).
 //!
-//! A consumer has one [`Session`] here, which names its partitions. While a session names a partition, that has a [`Queue`]
-//! for the group: the pure [`milena_coordinators::share_partition`] behind a lock, and a task that writes its changes to the
-//! share coordinator, ends its locks and writes its dead letters. Without share consumers there is none of these.
+//! [`Queues`] is the entry point. Each consumer has one [`Session`], which lists its partitions. While any
+//! session of a group lists a partition, the broker keeps a `Queue` for that group and partition. A queue is
+//! the [`milena_coordinators::share_partition`] state machine behind a lock, plus a task that persists its
+//! changes to the share coordinator, expires record locks and writes dead letters.
+//!
+//! # Invariants
+//!
+//! - An acknowledgement is confirmed only after the share coordinator has persisted it.
+//! - Without share consumers there are no sessions, queues or tasks.
 
 mod dead_letters;
 mod metrics;
@@ -42,28 +48,28 @@ pub struct Queues {
     coordinators: Arc<Coordinators>,
     metrics: QueueMetrics,
     queues: Mutex<BTreeMap<SharePartitionKey, Arc<Queue>>>,
-    /// By group and member.
+    /// Sessions by group ID and member ID.
     sessions: Mutex<HashMap<session::SessionKey, Arc<Session>>>,
     settings: Mutex<Option<AllSettings>>,
     stop: OnceLock<watch::Receiver<bool>>,
 }
 
-/// A share group's settings.
+/// The resolved configuration of a share group.
 pub struct Settings {
-    /// All of them.
+    /// The group config.
     pub group: ShareGroupConfig,
     limits: Limits,
     reach: Reach,
 }
 
-/// The level of `share.version` that brings dead-letter topics.
+/// The `share.version` level that introduces dead-letter topics.
 const DEAD_LETTERS_LEVEL: i16 = 2;
 
-/// The settings of groups, as far as they were asked for since the broker's have changed.
+/// A cache of resolved group configs, which is cleared when the broker config changes.
 struct AllSettings {
     broker: Arc<BrokerConfig>,
     usual: Arc<Settings>,
-    /// Of groups that have some of their own.
+    /// The configs of groups that have overrides.
     own: HashMap<Arc<str>, Arc<Settings>>,
 }
 
@@ -87,7 +93,7 @@ impl Settings {
 }
 
 impl Queues {
-    /// No consumer has come yet.
+    /// Creates an instance without sessions or queues.
     pub fn new(coordinators: Arc<Coordinators>, metrics: QueueMetrics) -> Queues {
         let (queues, sessions, settings, stop) = Default::default();
         Queues {
@@ -101,12 +107,12 @@ impl Queues {
         }
     }
 
-    /// Has the tasks of all queues end at the broker's stop.
+    /// Sets the shutdown signal that stops the tasks of all queues.
     pub fn end_at(&self, stop: watch::Receiver<bool>) {
         let _ = self.stop.set(stop);
     }
 
-    /// The settings in force for a group.
+    /// Returns the effective configuration of a group.
     pub fn settings(&self, group_id: &str) -> Arc<Settings> {
         let mut all = self.settings.lock();
         let broker = self.node.config();
@@ -122,8 +128,10 @@ impl Queues {
         all.own.entry(group_id.into()).or_insert(Settings::resolve(&broker, own)).clone()
     }
 
-    /// Looks at what this broker knows of a group's partitions. The last argument says that it leads the partition and consumers
-    /// are there; else it is the share coordinator that tells, which knows no locks.
+    /// Calls `look` for each share partition of a group that this broker knows.
+    ///
+    /// The last argument is true for a queue that is loaded on this leader. It is false for state from the
+    /// share coordinator, which has no locks.
     pub fn look_at_group(
         &self,
         group_id: &str,
@@ -135,7 +143,7 @@ impl Queues {
             queue.look(&mut |records| look(&queue.key, records, true));
         }
         let limits = self.settings(group_id).limits;
-        // Coordinators that are being loaded are there the next time.
+        // Coordinators that are still loading are skipped; a later call includes them.
         let _ = self.coordinators.share_state.each(|coordinator| {
             for (key, state) in coordinator.states_of(group_id) {
                 if state.summary.start_offset != NO_START_OFFSET {
@@ -145,7 +153,7 @@ impl Queues {
         });
     }
 
-    /// Brings the gauges up to date.
+    /// Updates the gauges.
     pub fn refresh_metrics(&self) {
         let queues: Vec<_> = self.queues.lock().values().cloned().collect();
         let (mut in_flight, mut waiting) = (0, 0);
@@ -160,7 +168,7 @@ impl Queues {
         self.metrics.show(self.sessions.lock().len(), queues.len(), in_flight);
     }
 
-    /// A place at the queue of a partition that this broker leads.
+    /// Joins the queue of a partition that this broker leads, and creates the queue if necessary.
     fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> Place {
         let mut queues = self.queues.lock();
         if let Some(place) = queues.get(&key).filter(|queue| queue.is_of(replica)).and_then(Queue::join) {

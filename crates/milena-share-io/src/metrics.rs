@@ -1,4 +1,4 @@
-//! What is counted of share groups' records.
+//! Metrics of share groups.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Names of the types of acknowledgement, by their numbers.
+/// Label values of the acknowledgement types, indexed by their wire values.
 const TYPES: [&str; 5] = ["gap", "accept", "release", "reject", "renew"];
 
 type Labelled = Family<[(&'static str, &'static str); 1], Counter>;
@@ -28,15 +28,15 @@ pub struct QueueMetrics {
 }
 
 impl QueueMetrics {
-    /// All at zero.
+    /// Creates and registers the metrics.
     pub fn register(registry: &mut Registry) -> QueueMetrics {
         let metrics = QueueMetrics::default();
         let counters = [
-            ("share_delivered_records", "Records handed to share consumers, each time", &metrics.delivered),
-            ("share_expired_locks", "Records that a share consumer has held for too long", &metrics.expired),
+            ("share_delivered_records", "Records delivered to share consumers, including redeliveries", &metrics.delivered),
+            ("share_expired_locks", "Records whose acquisition lock expired", &metrics.expired),
             (
                 "share_lost_dead_letters",
-                "Records that no dead-letter topic has taken",
+                "Records archived without a dead letter because the dead-letter topic is misconfigured",
                 &metrics.lost_dead_letters,
             ),
         ];
@@ -51,13 +51,13 @@ impl QueueMetrics {
         );
         registry.register("share_dead_letters", "Records written to dead-letter topics", dead_letters);
         let gauges = [
-            ("share_sessions", "Share consumers that fetch from this broker", &metrics.sessions),
+            ("share_sessions", "Open share sessions on this broker", &metrics.sessions),
             (
                 "share_partitions",
-                "Partitions led here that share groups read, for each group",
+                "Share partitions loaded on this broker, one per group and partition",
                 &metrics.partitions,
             ),
-            ("share_in_flight_records", "Records between their start and end offsets", &metrics.in_flight),
+            ("share_in_flight_records", "Records between the start and end offsets of the share partitions", &metrics.in_flight),
             (
                 "share_waiting_dead_letters",
                 "Records whose dead letter is not written yet",
@@ -94,7 +94,7 @@ impl QueueMetrics {
     }
 }
 
-/// How many offsets a range has.
+/// Returns the number of offsets in a range.
 pub(super) fn records_in(offsets: &Range<i64>) -> u64 {
     offsets.end.abs_diff(offsets.start)
 }

@@ -1,7 +1,7 @@
-//! One partition for one share group: its records in flight, and the fetches that wait for some.
+//! One partition of one share group: its in-flight records and the fetches that wait for records.
 //!
-//! Fetches wait in line, and one is woken at a time; when it ends it wakes the next if records are left. So an append costs the
-//! same with one consumer and with a thousand.
+//! Waiting fetches form a FIFO queue, and only one is woken at a time. When it finishes, it wakes the next if
+//! records are left. An append therefore costs the same with one consumer as with a thousand.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
@@ -20,7 +20,8 @@ use tokio::{
 
 use super::{PartitionId, Queues, Settings};
 
-/// How long an acknowledgement waits for the share coordinator: less than clients wait for an answer.
+/// Time that an acknowledgement waits for the share coordinator. It is shorter than the clients' request
+/// timeout.
 const WRITE_PATIENCE: Duration = Duration::from_secs(20);
 
 /// A share partition at its leader.
@@ -29,13 +30,13 @@ pub(super) struct Queue {
     pub(super) replica: Arc<Partition>,
     pub(super) leader_epoch: i32,
     pub(super) inner: Mutex<Inner>,
-    /// The version that the share coordinator has; an error once the queue has ended.
+    /// The version that the share coordinator has persisted, and the error that ended the queue, if any.
     written: watch::Sender<Written>,
-    /// There is a change to write, or the last session has gone.
+    /// Notified when there is a change to persist, or the last session has left.
     pub(super) changed: Notify,
-    /// A lock ends before the task would wake.
+    /// Notified when a new lock expires before the task's next wakeup.
     pub(super) locked: Notify,
-    /// There are dead letters.
+    /// Notified when dead letters are pending.
     pub(super) failed: Notify,
     began: Instant,
 }
@@ -46,26 +47,27 @@ struct Written {
     end: Option<Refusal>,
 }
 
-/// What a queue's lock guards. Nothing is read or written while it is held.
+/// The mutable state of a queue. No I/O happens while its lock is held.
 #[derive(Default)]
 pub(super) struct Inner {
-    /// None until they are loaded, and after the end.
+    /// The record states; `None` before they are loaded and after the queue has ended.
     pub(super) records: Option<SharePartition>,
     pub(super) sessions: usize,
-    /// When the task looks for locks that have ended.
+    /// Time of the next check for expired locks, on the queue's clock.
     pub(super) wakes_at_ms: Option<i64>,
-    /// Whether the start offset came from the log's end, which is elsewhere the next time, and has yet to be written.
+    /// Whether the start offset was derived from the log end and is not persisted yet. A reload would choose
+    /// a different one.
     pub(super) is_start_unwritten: bool,
     /// Nothing is delivered before this version is written.
     usable_from: u64,
     written: u64,
     has_ended: bool,
     line: VecDeque<Arc<Notify>>,
-    /// Fetches that wait for the load or for a write.
+    /// Fetches that wait for the state to be loaded or persisted.
     held_up: Vec<Arc<Notify>>,
 }
 
-/// A session's hold on a queue.
+/// A session's reference to a queue, which keeps the queue loaded.
 pub(super) struct Place {
     pub(super) queue: Arc<Queue>,
     /// The session gets nothing before this version is written: the group may have been reset since the queue was loaded.
@@ -82,7 +84,7 @@ impl Drop for Place {
     }
 }
 
-/// Acknowledgements that count here, and that the share coordinator may not have yet.
+/// Acknowledgements that the leader has applied and the share coordinator may not have persisted yet.
 pub struct Unwritten {
     queue: Arc<Queue>,
     version: u64,
@@ -90,15 +92,15 @@ pub struct Unwritten {
 }
 
 impl Unwritten {
-    /// Ends once they cannot be lost.
+    /// Waits until the acknowledgements are persisted.
     ///
     /// # Errors
-    /// They may be lost.
+    /// The queue ended or the wait timed out, so the acknowledgements may be lost.
     pub async fn written(self) -> Result<(), Refusal> {
         timeout_at(self.deadline, self.queue.until_written(self.version)).await.unwrap_or_else(|_| {
             Err(Refusal::new(
                 ResponseError::CoordinatorNotAvailable,
-                "The share coordinator does not answer.",
+                "The share coordinator did not respond in time.",
             ))
         })
     }
@@ -108,10 +110,10 @@ pub(super) fn not_leader() -> Refusal {
     Refusal::new(ResponseError::NotLeaderOrFollower, "Another broker leads this partition.")
 }
 
-/// The replica of a partition that this broker leads, for a client that may read the topics that `may_read` names.
+/// Returns the replica of a partition that this broker leads, if `may_read` authorizes its topic.
 ///
 /// # Errors
-/// What the client is told of that partition.
+/// The error to return to the client for this partition.
 pub fn led_replica<'a>(
     view: &'a View,
     (topic_id, index): PartitionId,
@@ -136,7 +138,7 @@ fn unknown_partition() -> Refusal {
 }
 
 impl Queue {
-    /// A queue that is not loaded yet, and the place of its first session.
+    /// Creates an unloaded queue and the handle for its first session.
     pub(super) fn new(key: SharePartitionKey, replica: Arc<Partition>) -> (Arc<Queue>, Place) {
         let queue = Arc::new(Queue {
             key,
@@ -152,7 +154,7 @@ impl Queue {
         (queue.clone(), Place { queue, usable_from: 0 })
     }
 
-    /// A place for one more session, unless the queue has ended.
+    /// Returns a handle for another session, or `None` if the queue has ended.
     pub(super) fn join(self: &Arc<Self>) -> Option<Place> {
         let mut inner = self.inner.lock();
         if inner.has_ended {
@@ -164,14 +166,15 @@ impl Queue {
         Some(Place { queue: self.clone(), usable_from })
     }
 
-    /// Whether it is of that replica, and no other broker has led since it began.
+    /// Returns whether the queue belongs to this replica, and no other broker has led since the queue was
+    /// created.
     pub(super) fn is_of(&self, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(replica, &self.replica)
             && replica.is_leader()
             && replica.committed_end(self.leader_epoch).is_some()
     }
 
-    /// The clock of its locks.
+    /// Returns the time on the clock of the record locks: milliseconds since the queue was created.
     pub(super) fn now_ms(&self) -> i64 {
         i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
@@ -182,7 +185,7 @@ impl Queue {
         }
     }
 
-    /// Changes the records, and has done what follows from that; none unless they are loaded.
+    /// Changes the record states and notifies the task as needed. Returns `None` if they are not loaded.
     pub(super) fn change<T>(
         &self,
         settings: &Settings,
@@ -204,7 +207,7 @@ impl Queue {
                 self.failed.notify_one();
             }
         }
-        // Any new lock ends then.
+        // A lock that was acquired just now expires at this time.
         let until_ms = self.now_ms().saturating_add(settings.limits.lock_ms);
         if inner.wakes_at_ms.is_none_or(|wakes_at_ms| wakes_at_ms > until_ms) {
             inner.wakes_at_ms = Some(until_ms);
@@ -212,7 +215,7 @@ impl Queue {
         }
     }
 
-    /// Where the records end that the group may read.
+    /// Returns the offset up to which the group may read.
     fn readable_end(&self, settings: &Settings) -> i64 {
         let high_watermark = self.replica.high_watermark();
         match settings.reach {
@@ -221,8 +224,8 @@ impl Queue {
         }
     }
 
-    /// Has a start offset written that came from the log's end, once the log has ever had a record. Until then the group has no
-    /// offset, as in Kafka.
+    /// Schedules the write of a start offset that was derived from the log end, once the log has had a
+    /// record. Until then the group has no offset, as in Kafka.
     pub(super) fn write_start(&self, inner: &mut Inner) {
         if inner.is_start_unwritten
             && self.replica.high_watermark() > 0
@@ -234,7 +237,7 @@ impl Queue {
         }
     }
 
-    /// Wakes the first fetch in line if there are records for it.
+    /// Wakes the first waiting fetch if records are available.
     pub(super) fn wake_next(&self, settings: &Settings) {
         let mut inner = self.inner.lock();
         if inner.line.is_empty() {
@@ -248,7 +251,8 @@ impl Queue {
         }
     }
 
-    /// A fetch has ended. It may have been woken for records that it has left.
+    /// Removes a finished fetch and wakes the next one, because the fetch may have left records that it was
+    /// woken for.
     pub(super) fn leave_line(&self, fetch: &Arc<Notify>, settings: &Settings) {
         let mut inner = self.inner.lock();
         inner.line.retain(|other| !Arc::ptr_eq(other, fetch));
@@ -257,7 +261,7 @@ impl Queue {
         self.wake_next(settings);
     }
 
-    /// The share coordinator has that version; 0 after the load.
+    /// Records that the share coordinator has persisted `version`, which is 0 after the load.
     pub(super) fn mark_written(&self, version: u64) {
         let mut inner = self.inner.lock();
         inner.written = version;
@@ -266,7 +270,7 @@ impl Queue {
         self.written.send_modify(|written| written.version = version);
     }
 
-    /// Ends it, and tells all that wait why.
+    /// Ends the queue and wakes all waiters with the reason.
     pub(super) fn end(&self, inner: &mut Inner, why: Refusal) {
         (inner.has_ended, inner.records) = (true, None);
         self.written.send_modify(|written| {
@@ -275,7 +279,7 @@ impl Queue {
         inner.line.drain(..).chain(inner.held_up.drain(..)).for_each(|fetch| fetch.notify_one());
     }
 
-    /// Why it has ended, if it has.
+    /// Returns why the queue ended, if it has.
     pub(super) fn why_ended(&self) -> Option<Refusal> {
         self.written.borrow().end.clone()
     }
@@ -291,7 +295,7 @@ impl Queue {
 }
 
 impl Place {
-    /// What to read for a fetch, if anything. The fetch is in line from now on.
+    /// Returns the offsets that a fetch should read, if any, and registers the fetch as waiting.
     pub(super) fn offsets_to_read(
         &self,
         fetch: &Arc<Notify>,
@@ -305,7 +309,7 @@ impl Place {
             if inner.has_ended {
                 fetch.notify_one();
             }
-            // It must not take a turn from those that can use it.
+            // This fetch must not consume a wakeup that another fetch could use.
             inner.line.retain(|other| !Arc::ptr_eq(other, fetch));
             if !inner.held_up.iter().any(|other| Arc::ptr_eq(other, fetch)) {
                 inner.held_up.push(fetch.clone());
@@ -322,10 +326,10 @@ impl Place {
 }
 
 impl Queues {
-    /// Takes a consumer's acknowledgements for a partition that this broker leads.
+    /// Applies a consumer's acknowledgements to a partition that this broker leads.
     ///
     /// # Errors
-    /// None of them counts.
+    /// The partition is not loaded or an acknowledgement is invalid. None of them is applied then.
     pub fn acknowledge(
         &self,
         session: &super::Session,
@@ -346,7 +350,7 @@ impl Queues {
         Ok(Unwritten { queue, version, deadline: Instant::now() + WRITE_PATIENCE })
     }
 
-    /// What a client is told of acknowledgements that are wrong.
+    /// Converts an acknowledgement error to the error for the client.
     pub fn refusal(error: AcknowledgeError) -> Refusal {
         match error {
             AcknowledgeError::InvalidRequest(why) => Refusal::new(ResponseError::InvalidRequest, why),

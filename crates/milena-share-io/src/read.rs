@@ -1,4 +1,4 @@
-//! Records out of the log, for one fetch from one queue.
+//! Reads and acquires records from the log for one fetch and one queue.
 
 use std::{ops::Range, sync::Arc};
 
@@ -11,20 +11,20 @@ use milena_replicas::{FetchFrom, Partition, PartitionError, Reach, ReadLimits};
 
 use super::{Settings, queue::Queue};
 
-/// Records that a consumer gets of one partition.
+/// The records of one partition that are delivered to a consumer.
 #[derive(Default)]
 pub struct Delivery {
-    /// The batches that have them.
+    /// The batches that contain the records.
     pub batches: Vec<Records>,
-    /// Which of the records in those are the consumer's.
+    /// The offset ranges in those batches that the consumer has acquired.
     pub acquired: Vec<Acquired>,
 }
 
-/// How many bytes an answer has room for.
+/// The remaining byte budget of a response.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
     pub(super) bytes: usize,
-    /// The first batch of an answer is given even where it is larger.
+    /// Whether the response has no batch yet. The first batch may exceed the budget.
     pub(super) is_empty: bool,
 }
 
@@ -32,7 +32,8 @@ pub(super) fn fetch_from(offset: i64, reach: Reach) -> FetchFrom {
     FetchFrom { offset, leader_epoch: -1, last_fetched_epoch: -1, reach, any_replica: false }
 }
 
-/// Whole batches from an offset on, at least one if there is one now, and the aborted transactions among them.
+/// Reads whole batches from an offset, at least one if any is available. Also returns the aborted
+/// transactions among them.
 pub(super) fn read_batches(
     replica: &Partition,
     from: FetchFrom,
@@ -43,7 +44,8 @@ pub(super) fn read_batches(
     Ok((if let Records::Memory(bytes) = found.records { bytes } else { Bytes::new() }, aborted))
 }
 
-/// Reads these offsets and acquires of them what is still available. None: nothing could be read for now.
+/// Reads the offsets and acquires the records that are still available. Returns `None` if nothing can be read
+/// yet.
 pub(super) fn deliver(
     queue: &Queue,
     member_id: &Arc<str>,
@@ -79,7 +81,8 @@ pub(super) fn deliver(
     Ok(Some(Delivery { batches, acquired }))
 }
 
-/// The log is read by bytes, and a consumer asks for records: the first batch tells about how many bytes those are.
+/// Reads the batches that cover `offsets`. The log is read by bytes but consumers ask for records, so the
+/// size is estimated from the batches read so far.
 fn read_offsets(
     replica: &Partition,
     offsets: &Range<i64>,
@@ -90,7 +93,7 @@ fn read_offsets(
     let (mut next, mut guess, mut total) = (offsets.start, 1, 0_usize);
     while next < offsets.end {
         let (bytes, mut aborted) = match read_batches(replica, fetch_from(next, reach), guess) {
-            // The consumer gets what lies before, and the error the next time.
+            // Deliver the batches read so far. The next fetch gets the error.
             Err(_) if !batches.is_empty() => break,
             read => read?,
         };
@@ -116,7 +119,8 @@ fn read_offsets(
     Ok((batches, pieces))
 }
 
-/// `aborted`: producer id and first offset of transactions that have not ended before this batch.
+/// Returns whether a batch belongs to an aborted transaction. `aborted` has the producer ID and first offset
+/// of those that have not ended before this batch.
 fn is_aborted(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
     let is_of = |(producer_id, first_offset): &(i64, i64)| {
         header.is_transactional()

@@ -1,5 +1,7 @@
-//! Share sessions: the partitions that one consumer reads here. A session ends with its last request or with the connection that
-//! opened it, and the consumer's records are released then.
+//! Share sessions, which track the partitions that a consumer reads from this broker.
+//!
+//! A session ends with its final request or when the connection that opened it closes. The consumer's records
+//! are then released.
 
 use std::{
     collections::BTreeMap,
@@ -26,65 +28,67 @@ use super::{
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of the request that closes it.
 pub const FINAL_EPOCH: i32 = -1;
-/// Most partitions that a session names and that this broker does not have.
+/// Maximum number of partitions in a session beyond the number that this broker hosts.
 const MAX_STRANGE_PARTITIONS: usize = 10_000;
 
-/// Topic id and number.
+/// Topic ID and partition index.
 pub type PartitionId = (Uuid, i32);
-/// Group and member.
+/// Group ID and member ID.
 pub(super) type SessionKey = (Arc<str>, Arc<str>);
-/// What a consumer is told of a partition.
+/// The result of a fetch for one partition.
 pub type Outcome = Result<Delivery, Refusal>;
 
-/// One consumer at this broker.
+/// The share session of one consumer on this broker.
 pub struct Session {
     group_id: Arc<str>,
     pub(super) member_id: Arc<str>,
-    /// Wakes its fetch.
+    /// Wakes the session's waiting fetch.
     wake: Arc<Notify>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// Of the next request; none once the session is closed.
+    /// The expected epoch of the next request; `None` once the session is closed.
     epoch: Option<i32>,
     entries: BTreeMap<PartitionId, Entry>,
-    /// The next fetch begins behind this one, so that a partition with a backlog does not keep the others waiting.
+    /// The next fetch starts after this partition, so that one with a backlog does not starve the others.
     last_served: Option<PartitionId>,
 }
 
 #[derive(Default)]
 struct Entry {
-    /// Else it is kept for the records that the consumer still has.
+    /// Whether the consumer fetches the partition. If not, the entry is kept for the records that the
+    /// consumer still holds.
     is_fetched: bool,
-    /// Whether the consumer knows that all is well with it.
+    /// Whether the consumer has received a successful response for the partition.
     is_told: bool,
-    /// Whether the consumer was last told of an error.
+    /// Whether the last response had an error for the partition.
     has_failed: bool,
     place: Option<Place>,
 }
 
-/// What a fetch asks for.
+/// The parameters of a share fetch.
 pub struct Asking<'a> {
-    /// How many records.
+    /// The number of records to acquire.
     pub wish: Wish,
-    /// It waits while there are fewer bytes.
+    /// The fetch waits until this many bytes are available.
     pub min_bytes: usize,
-    /// Most bytes.
+    /// Maximum size of the response, in bytes.
     pub max_bytes: usize,
-    /// Whether it waits no longer.
+    /// Whether the maximum wait time has passed.
     pub is_late: bool,
     /// Whether the consumer may read a topic.
     pub may_read: &'a dyn Fn(&str) -> bool,
 }
 
-/// What a look at a session's partitions has found.
+/// The result of one attempt to serve a fetch.
 pub enum Look {
-    /// The answer.
+    /// The response is ready.
     Answer(Vec<(PartitionId, Outcome)>),
-    /// Records that turned out to be aborted, gone or another's; more may follow.
+    /// The records read were aborted, deleted or acquired by another consumer. Try again, because more may
+    /// follow.
     Again,
-    /// Nothing, until the session is [woken](Session::woken).
+    /// Nothing is available until the session is [woken](Session::woken).
     Wait,
 }
 
@@ -103,7 +107,8 @@ impl Drop for ConnectionSessions {
 }
 
 impl Queues {
-    /// Opens a consumer's session. It replaces an earlier one, whose records stay the consumer's.
+    /// Opens a consumer's session. If it replaces an earlier session, the consumer keeps its acquired
+    /// records.
     ///
     /// # Errors
     /// SHARE_SESSION_LIMIT_REACHED
@@ -140,7 +145,7 @@ impl Queues {
         Ok(session)
     }
 
-    /// The session that a request of that epoch goes on with.
+    /// Returns the session that a request continues, after checking and advancing its epoch.
     ///
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND or INVALID_SHARE_SESSION_EPOCH.
@@ -162,7 +167,7 @@ impl Queues {
         Ok(session)
     }
 
-    /// Ends a session, and releases the records that its consumer has.
+    /// Closes a session and releases the records that its consumer holds.
     pub fn close_session(&self, session: &Arc<Session>) {
         {
             let (mut sessions, key) =
@@ -194,10 +199,10 @@ impl Session {
         std::mem::take(&mut state.entries)
     }
 
-    /// Adds partitions, and forgets others.
+    /// Adds partitions to the session and removes the forgotten ones.
     ///
     /// # Errors
-    /// INVALID_REQUEST where they are far more than this broker has.
+    /// `INVALID_REQUEST` if the session would have far more partitions than this broker hosts.
     pub fn update(
         &self,
         view: &View,
@@ -207,7 +212,7 @@ impl Session {
         let entries = &mut self.state.lock().entries;
         let mut most = None;
         for id in added {
-            // Counted for a large session alone: that looks at every replica.
+            // Counting visits every replica, so it is done only for large sessions.
             if entries.len() >= MAX_STRANGE_PARTITIONS
                 && entries.len()
                     >= *most.get_or_insert_with(|| MAX_STRANGE_PARTITIONS + view.hosted.counts().0)
@@ -229,19 +234,19 @@ impl Session {
         Ok(())
     }
 
-    /// The topics of its partitions.
+    /// Returns the IDs of the session's topics.
     pub fn topic_ids(&self) -> Vec<Uuid> {
         let mut ids: Vec<Uuid> = self.state.lock().entries.keys().map(|(id, _)| *id).collect();
         ids.dedup();
         ids
     }
 
-    /// Ends when another look may find something.
+    /// Waits until another fetch attempt may find records.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// Has to follow the last look of each fetch, however that ends.
+    /// Removes the session's fetch from all wait queues. Must be called after each fetch, however it ends.
     pub fn leave_lines(&self, settings: &Settings) {
         self.leave_lines_of(&self.state.lock(), settings);
     }
@@ -252,12 +257,14 @@ impl Session {
         }
     }
 
-    /// Acquires records of its partitions, if there are enough or the fetch waits no longer.
+    /// Acquires records from the session's partitions, if enough bytes are available or the wait time has
+    /// passed.
     pub fn look(&self, queues: &Arc<Queues>, view: &View, asking: &Asking<'_>) -> Look {
         let settings = queues.settings(&self.group_id);
         let state = &mut *self.state.lock();
         let (mut found, mut ready) = (BTreeMap::<PartitionId, Outcome>::new(), Vec::new());
-        // An error that the consumer knows already is no reason to answer before the other partitions have records.
+        // An error that the consumer has already seen does not justify responding before other partitions
+        // have records.
         let (mut is_urgent, mut can_wait) = (asking.is_late, false);
         for (id, entry) in state.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
             match self.place(queues, view, (*id, &mut entry.place), asking) {
@@ -320,7 +327,7 @@ impl Session {
         }
     }
 
-    /// The session's place at a partition's queue. Where that has ended, at the next one.
+    /// Returns the session's handle to a partition's queue, and joins a new queue if necessary.
     fn place<'a>(
         &self,
         queues: &Arc<Queues>,
@@ -333,7 +340,8 @@ impl Session {
             *place = None;
         }
         let replica = led_replica(view, id, asking.may_read)?;
-        // The next one loads what a reset has left. One that is fenced by a later leader would only be fenced again.
+        // After an offset reset, a new queue loads the new state. A queue fenced by a later leader would only
+        // be fenced again.
         match ended {
             Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
             _ => Ok(place.get_or_insert_with(|| queues.join(self.key_of(id), replica))),
@@ -342,7 +350,8 @@ impl Session {
 }
 
 impl State {
-    /// What was found, and the partitions that are new or well again.
+    /// Builds the response from `found`, plus empty entries for partitions that are new or have recovered
+    /// from an error.
     fn answer(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
         let mut answer = Vec::with_capacity(found.len());
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
@@ -355,7 +364,8 @@ impl State {
     }
 }
 
-/// How many bytes a queue has for a fetch; all that it wants where a read has to tell why there are none.
+/// Returns the bytes available to a fetch. Returns `usize::MAX` on an error, so that the fetch reads and
+/// reports it.
 fn waiting_bytes(queue: &Queue, offsets: &Range<i64>, asking: &Asking<'_>, settings: &Settings) -> usize {
     let from = fetch_from(offsets.start, settings.reach);
     queue.replica.available(from, asking.max_bytes).unwrap_or(usize::MAX)

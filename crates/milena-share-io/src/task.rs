@@ -1,4 +1,4 @@
-//! The task of a queue, from the load of its state to its end.
+//! The background task of a queue, which loads its state, persists changes and expires locks.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -18,10 +18,11 @@ use super::{
     queue::{Queue, not_leader},
 };
 
-/// A new leader knows where its log ends for consumers within about that time.
+/// Delay before an offset lookup is retried. A new leader needs about this long to establish its high
+/// watermark.
 const OFFSET_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// For so long a queue without sessions waits for the first record of an empty log. Else a group that begins at the end would
-/// miss records that come while the partition passes from one member to the next.
+/// Time that a queue without sessions waits for the first record of an empty log. Otherwise a group that
+/// starts at the latest offset would miss records that arrive while the partition moves between members.
 const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 
 /// Serves a queue until no session is left, another broker leads, or the group is reset.
@@ -33,10 +34,10 @@ pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
         () = dead_letters::write_all(&queues, &queue) => not_leader(),
         () = until_stop(&queues) => not_leader(),
     };
-    debug!(group = &*queue.key.group_id, partition = queue.replica.name(), %why, "a share partition is unloaded");
+    debug!(group = &*queue.key.group_id, partition = queue.replica.name(), %why, "unloaded share partition");
     let why = match why.code {
         ResponseError::NotLeaderOrFollower | ResponseError::FencedStateEpoch => why,
-        // As Kafka tells them: clients know no others.
+        // Map to the errors that Kafka returns, because clients handle no others.
         ResponseError::FencedLeaderEpoch => Refusal { code: ResponseError::NotLeaderOrFollower, ..why },
         _ => Refusal { code: ResponseError::UnknownServerError, ..why },
     };
@@ -49,7 +50,8 @@ async fn until_stop(queues: &Queues) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Loads the state and writes its changes, one write at a time for all that has changed meanwhile.
+/// Loads the state and persists its changes. One write is in flight at a time, and it covers all changes
+/// since the last.
 async fn keep_state(queues: &Queues, queue: &Queue) -> Refusal {
     if let Err(why) = load(queues, queue).await {
         return why;
@@ -83,13 +85,13 @@ async fn keep_state(queues: &Queues, queue: &Queue) -> Refusal {
     }
 }
 
-/// Asks the share coordinator until it answers.
+/// Sends a request to the share coordinator, and retries while the coordinator is unavailable.
 async fn ask(queues: &Queues, queue: &Queue, request: &Request) -> Result<State, Refusal> {
     loop {
         match queues.coordinators.ask_share_coordinator(&queue.key, request).await {
             Err(why) if why.code == ResponseError::CoordinatorNotAvailable => {
                 let (group, partition) = (&*queue.key.group_id, queue.replica.name());
-                warn!(group, partition, %why, "share consumers wait for the share coordinator");
+                warn!(group, partition, %why, "the share coordinator is unavailable; share consumers are blocked until a retry succeeds");
             }
             answer => return answer,
         }
@@ -108,7 +110,7 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         Some(settings.group.auto_offset_reset).filter(|_| stored.summary.start_offset == NO_START_OFFSET);
     let reset_offset = loop {
         let Some(reset) = reset else { break NO_START_OFFSET };
-        // In memory of its own, which is free again after the load.
+        // Boxed, so that the future's memory is freed after the load.
         match Box::pin(reset_offset(queue, reset)).await {
             Ok(offset) => break offset,
             Err(error) if error.code == ResponseError::OffsetNotAvailable => sleep(OFFSET_RETRY_DELAY).await,
@@ -123,7 +125,7 @@ async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
         queue.write_start(inner);
     }
     queue.mark_written(0);
-    // The last leader may have left some.
+    // The previous leader may have left pending dead letters.
     queue.failed.notify_one();
     Ok(())
 }
@@ -135,7 +137,8 @@ async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, Partitio
         OffsetReset::Earliest => replica.earliest_offset().map(|found| found.offset),
         OffsetReset::Latest => latest(),
         OffsetReset::ByDuration(age_ms) => {
-            // Before the search: what comes during it is young enough.
+            // Read the end before the search, because records that arrive during the search are recent
+            // enough.
             let end = latest()?;
             let since_ms = clock::now_ms().saturating_sub(age_ms).max(0);
             let found = replica.search_time(Reach::HighWatermark, since_ms).await?;
@@ -144,7 +147,7 @@ async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, Partitio
     }
 }
 
-/// Wakes a fetch when records come; ends when this broker leads no more.
+/// Wakes a fetch when records arrive. Returns when this broker is no longer the leader.
 async fn follow_log(queues: &Queues, queue: &Queue) {
     let (mailbox, mut marks) = (Arc::<Mailbox>::default(), Vec::new());
     let mut views = queues.node.view_changes();
@@ -164,7 +167,7 @@ async fn follow_log(queues: &Queues, queue: &Queue) {
     }
 }
 
-/// Never ends.
+/// Releases records whose locks have expired. Never returns.
 async fn expire_locks(queues: &Queues, queue: &Queue) {
     loop {
         let wakes_at_ms = queue.inner.lock().wakes_at_ms;

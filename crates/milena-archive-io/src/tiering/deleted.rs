@@ -1,5 +1,5 @@
-//! The objects of topics whose deletion is recorded (rule 12). One broker notes the deletion in the bucket, and deletes
-//! the objects once no restore point has the topic (rule 23).
+//! Deletes the objects of topics whose deletion is recorded (rule 12). One broker records the deletion in the
+//! bucket, and deletes the objects once no restore point has the topic (rule 23).
 
 use std::{collections::HashMap, sync::atomic::Ordering, time::Duration};
 
@@ -15,12 +15,12 @@ use uuid::Uuid;
 
 use crate::{RETRY_DELAYS, Storage, has_turn};
 
-/// How often deleted topics are looked for.
+/// Interval between checks for deleted topics.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// An upload that was under way has ended after so long: its topic is looked at once more.
+/// Delay before a deleted topic is checked again, by which time any upload in progress has ended.
 const SECOND_LOOK: Duration = Duration::from_secs(120);
 
-/// How far the deletion of a topic's objects has come.
+/// The progress of a topic's deletion from the bucket.
 #[derive(Clone, Copy)]
 enum Progress {
     Due,
@@ -28,14 +28,15 @@ enum Progress {
     Done,
 }
 
-/// Deletes for ever.
+/// Runs the deletion loop forever.
 pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     let mut topics: HashMap<Uuid, Progress> = HashMap::new();
     let mut delays = RETRY_DELAYS.build();
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
-        // The record of a deletion may go before the bucket is back.
+        // Keep unfinished entries, because the control plane may drop a deletion record while the bucket is
+        // unavailable.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
         if !has_turn(node) {
             continue;
@@ -46,7 +47,7 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
         drop(image);
         let recorded = record_due(storage, archive, &mut topics).await;
         if let Err(error) = recorded.and(delete_unreferenced(node, storage, archive).await) {
-            debug!(%error, "objects of deleted topics stay for now");
+            debug!(%error, "failed to delete the objects of deleted topics; retrying");
             sleep(delays.next().unwrap_or_default()).await;
         } else {
             delays = RETRY_DELAYS.build();

@@ -1,4 +1,5 @@
-//! Starts and ends keepers with leaderships, wakes them, and seals segments that would keep the bucket behind.
+//! Starts and stops keepers as leadership changes, wakes them, and rolls idle segments so that they can be
+//! uploaded.
 
 use std::{
     collections::HashMap,
@@ -22,11 +23,11 @@ use tracing::{debug, info, warn};
 
 use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 
-/// How often replicas are looked at.
+/// Interval between checks of the replicas.
 const TICK: Duration = Duration::from_millis(500);
-/// Pictures of the cluster that come closer together are followed as one.
+/// Minimum interval between iterations, so that a burst of metadata changes is handled at once.
 const VIEW_PAUSE: Duration = Duration::from_millis(20);
-/// Between two rounds that fail.
+/// Delays after failed rounds.
 const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(200))
     .with_max_delay(Duration::from_secs(10))
@@ -35,10 +36,10 @@ const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// Delays after rounds that a change of the partition has interrupted.
 const CHANGED_WAITS: ExponentialBuilder =
     RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
-/// The cache takes at most this part of a volume.
+/// The cache uses at most `1 / CACHE_PART` of a volume.
 const CACHE_PART: u64 = 10;
 
-/// A task that ends with its handle.
+/// A task that is aborted when its handle is dropped.
 struct Task(JoinHandle<()>);
 
 impl Drop for Task {
@@ -47,22 +48,23 @@ impl Drop for Task {
     }
 }
 
-/// What is remembered of a replica between two looks.
+/// The state of a replica that is kept between checks.
 struct Watched {
     replica: Arc<Partition>,
     archived: Arc<ArchivedLog>,
-    /// With the leader epoch that it works in.
+    /// The keeper task and its leader epoch.
     keeper: Option<(i32, Task)>,
     config: Arc<TopicConfig>,
-    /// Base offset of the active segment, and whether all before it was committed and decided.
+    /// Base offset of the active segment, and whether all earlier records are below the last stable offset.
     sealed: (i64, bool),
     /// Base offset of the active segment, and since when it is known to have records.
     filled: Option<(i64, Instant)>,
-    /// Looks for the producers of before the log's start, which a truncation makes unknown again: with their count.
+    /// The log's truncation count, and the task that loads the producer state from before the log start. A
+    /// truncation discards that state.
     producers: Option<(u64, Option<Task>)>,
 }
 
-/// Follows this broker's replicas for ever.
+/// Tracks this broker's replicas forever.
 pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archive>) {
     let mut all: HashMap<PartitionKey, Watched> = HashMap::new();
     let (mut views, mut ticks) = (node.view_changes(), interval(TICK));
@@ -96,7 +98,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
     }
 }
 
-/// Kafka looks after retention in the bucket by one setting, and on disk by another.
+/// Returns the shorter of Kafka's two retention check intervals, for the bucket and for local logs.
 fn round_interval(config: &BrokerConfig) -> Duration {
     config.remote_task_interval.min(config.retention_check)
 }
@@ -110,7 +112,7 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
     for replica in view.hosted.replicas() {
         let Some(archived) = replica.archived() else { continue };
         if find_origin(storage, replica) {
-            // Its keeper knows of no origin.
+            // Restart the keeper, because it started without the origin.
             all.remove(&replica.key());
         }
         // A topic that is no longer tiered may still have objects that wait for deletion, or that an earlier release wrote.
@@ -153,7 +155,7 @@ impl Watched {
         }
     }
 
-    /// Does what is due with the log on disk, and wakes the keeper where it has work.
+    /// Maintains the local log, and wakes the keeper if it has work.
     fn look(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
@@ -181,7 +183,8 @@ impl Watched {
         }
     }
 
-    /// Only sealed segments are copied, and only those leave a disk.
+    /// Rolls the active segment if it is due, because only sealed segments can be uploaded or deleted from
+    /// disk.
     fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (reader, TopicConfig { tier, log, .. }) = (self.replica.reader(), &*self.config);
         let active = reader.active_segment();
@@ -204,7 +207,8 @@ impl Watched {
         let is_due = self.replica.is_leader()
             && tier.copies()
             && (is_idle || (checks_retention && is_beyond_retention()));
-        // A follower's segments end elsewhere than its leader's.
+        // A follower's segment boundaries differ from its leader's, so the log start can be inside its active
+        // segment.
         if is_due || reader.log_start_offset() > active.base_offset {
             self.replica.seal_segment(active.base_offset);
         }
@@ -217,13 +221,13 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
     let (mut waits, mut has_failed) = (RETRY_WAITS.build(), false);
     let mut changed_waits = CHANGED_WAITS.build();
     loop {
-        // On the heap while it runs: a keeper that waits takes little memory.
+        // Boxed, so that an idle keeper uses little memory.
         let round = Box::pin(async { keeper.run_round(&policy(&node, &replica)).await }).await;
         match round {
             Ok(has_more) => {
                 changed_waits = CHANGED_WAITS.build();
                 if std::mem::take(&mut has_failed) {
-                    debug!(partition = %replica.name(), "the bucket is kept again");
+                    debug!(partition = %replica.name(), "tiering recovered");
                     waits = RETRY_WAITS.build();
                 }
                 match has_more {
@@ -235,12 +239,12 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
             Err(error) => {
                 let partition = replica.name();
                 match (&error, std::mem::replace(&mut has_failed, true)) {
-                    // Told once, of the bucket.
+                    // Bucket errors are reported once for the whole bucket, not per partition.
                     (TierError::Bucket(_), _) | (_, true) => {
-                        debug!(partition, %error, "the bucket is not kept")
+                        debug!(partition, %error, "tiering failed; retrying")
                     }
-                    (TierError::Fenced(_), _) => info!(partition, %error, "another leader keeps the bucket"),
-                    _ => warn!(partition, %error, "nothing is copied to the bucket, and the disk keeps more"),
+                    (TierError::Fenced(_), _) => info!(partition, %error, "tiering is fenced by a newer leader"),
+                    _ => warn!(partition, %error, "tiering failed; segments stay on disk until a retry succeeds"),
                 }
                 sleep(waits.next().unwrap_or_default()).await;
             }
@@ -250,10 +254,10 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
 
 fn policy(node: &Node, replica: &Partition) -> Policy {
     let (broker, topic) = (node.config(), replica.config());
-    // Records that the bucket has are no reason to refuse new ones.
+    // When disk space is low, upload and delete local segments at once instead of rejecting new records.
     let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_low_on_space() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
-    // A restored topic may not have its settings yet, and the retention of a mirrored one is its source's.
+    // A restored topic may not have its config yet, and a mirrored topic follows the retention of its source.
     let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
     let mut log = topic.log.clone();
     log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
@@ -271,7 +275,8 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     }
 }
 
-/// Tells a log that begins at `offset` which producers wrote before. Nothing waits for that: until then they are taken for new ones.
+/// Loads the state of the producers that wrote before `offset` into the log. Appends do not wait for this,
+/// and treat those producers as new meanwhile.
 async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.read_producers_before(offset).await {
@@ -283,7 +288,7 @@ async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, of
                 });
                 return;
             }
-            Err(error) => debug!(partition = %replica.name(), %error, "earlier producers are not known yet"),
+            Err(error) => debug!(partition = %replica.name(), %error, "failed to read producer state from the bucket; retrying"),
         }
         sleep(wait).await;
     }

@@ -1,4 +1,4 @@
-//! How tiered storage stands on this broker. It is worked out when somebody asks, and costs nothing meanwhile.
+//! The status and metrics of tiered storage on this broker, which are computed on demand.
 
 use std::{
     fmt::Write as _,
@@ -10,14 +10,14 @@ use milena_node::node::Node;
 
 use super::{archive, state::describe_failure};
 
-/// Of the partitions that this broker leads.
+/// The tiered storage status of the partitions that this broker leads.
 #[derive(Debug, Default)]
 pub struct Status {
     /// Bytes of sealed segments that are not in the bucket yet.
     pub lag_bytes: u64,
-    /// How many they are.
+    /// Number of sealed segments that are not in the bucket yet.
     pub lag_segments: u64,
-    /// For how long the oldest of them has been due.
+    /// Time for which the oldest of those segments has been due, in seconds.
     pub lag_seconds: u64,
     /// Bytes of records in the bucket.
     pub bytes: u64,
@@ -39,7 +39,7 @@ pub struct Status {
     pub kept_compacted: Option<String>,
 }
 
-/// How tiered storage stands.
+/// Computes the current status.
 pub fn status(node: &Node) -> Status {
     let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
@@ -75,7 +75,7 @@ pub fn status(node: &Node) -> Status {
     status
 }
 
-/// In the text format of Prometheus. Names follow those of Kafka's `BrokerTopicMetrics`.
+/// Returns the metrics in the Prometheus text format. The names follow Kafka's `BrokerTopicMetrics`.
 pub fn metrics_text(node: &Node) -> String {
     let (status, mut text) = (status(node), String::new());
     let mut show = |name: &str, help: &str, (kind, suffix): (&str, &str), value: u64| {
@@ -96,8 +96,8 @@ pub fn metrics_text(node: &Node) -> String {
             status.lag_bytes,
         ),
         ("remote_copy_lag_segments", "Sealed segments that are not in the bucket yet", status.lag_segments),
-        ("remote_copy_lag_seconds", "For how long the oldest of those has been due", status.lag_seconds),
-        ("remote_delete_lag_segments", "Objects that wait for their deletion", status.retired),
+        ("remote_copy_lag_seconds", "Time for which the oldest segment has been due for upload", status.lag_seconds),
+        ("remote_delete_lag_segments", "Objects in the bucket that are scheduled for deletion", status.retired),
         ("remote_log_size_bytes", "Bytes in the bucket of partitions led here", status.bytes),
         (
             "remote_origin_bytes",
@@ -107,10 +107,10 @@ pub fn metrics_text(node: &Node) -> String {
         ("remote_log_metadata_count", "Segments in the bucket of partitions led here", status.segments),
         (
             "remote_failing_partitions",
-            "Tiered partitions whose last round with the bucket failed",
+            "Tiered partitions whose last upload, deletion or compaction attempt failed",
             status.failing,
         ),
-        ("remote_cache_bytes", "Bytes of the cache on disk for old records", archive.cached_bytes()),
+        ("remote_cache_bytes", "Size of the disk cache for tiered records", archive.cached_bytes()),
     ] {
         show(name, help, ("gauge", ""), value);
     }
@@ -118,7 +118,7 @@ pub fn metrics_text(node: &Node) -> String {
     for (name, help, value) in [
         ("remote_copy_bytes", "Bytes of segments copied to the bucket", get(&counters.copy.bytes)),
         ("remote_copy_requests", "Copies of segments to the bucket", get(&counters.copy.requests)),
-        ("remote_copy_errors", "Copies that failed", get(&counters.copy.errors)),
+        ("remote_copy_errors", "Failed copies of segments to the bucket", get(&counters.copy.errors)),
         (
             "remote_copy_throttle_ms",
             "Time that copies waited for their quota",
@@ -126,14 +126,14 @@ pub fn metrics_text(node: &Node) -> String {
         ),
         ("remote_fetch_bytes", "Bytes of segments read from the bucket", get(&counters.fetch.bytes)),
         ("remote_fetch_requests", "Reads of segments in the bucket", get(&counters.fetch.requests)),
-        ("remote_fetch_errors", "Reads that failed", get(&counters.fetch.errors)),
+        ("remote_fetch_errors", "Failed reads of segments in the bucket", get(&counters.fetch.errors)),
         (
             "remote_fetch_throttle_ms",
             "Time that reads waited for their quota",
             get(&counters.fetch.throttled_ms),
         ),
-        ("remote_delete_requests", "Deletions of objects", get(&counters.delete.requests)),
-        ("remote_delete_errors", "Deletions that failed", get(&counters.delete.errors)),
+        ("remote_delete_requests", "Deletions of objects in the bucket", get(&counters.delete.requests)),
+        ("remote_delete_errors", "Failed deletions of objects in the bucket", get(&counters.delete.errors)),
     ] {
         show(name, help, ("counter", "_total"), value);
     }

@@ -1,4 +1,4 @@
-//! S3, Google Cloud Storage and Azure Blob Storage, by `object_store`.
+//! The backend for S3, Google Cloud Storage and Azure Blob Storage, based on `object_store`.
 
 use std::{
     collections::BTreeMap,
@@ -32,12 +32,12 @@ use super::{
     store::{Answer, Condition, Page, Part, Store},
 };
 
-/// The file among the credentials with the authorities that the server's certificate is checked by.
+/// The file in the credentials directory with the CA certificates that verify the server.
 const AUTHORITIES: &str = "ca.crt";
-/// Longest piece of a server's answer that an error repeats, in characters.
+/// Maximum length of a server response quoted in an error, in characters.
 pub(super) const SHOWN: usize = 400;
-const NO_ENDPOINT: &str = "an endpoint is the address of a server, such as https://minio.example.com:9000";
-/// Codes in answers that no repeat changes, whatever their status, and what to do about them.
+const NO_ENDPOINT: &str = "the endpoint must be a server URL, such as https://minio.example.com:9000";
+/// Response fragments that mark a permanent failure whatever the status code, each with advice for the user.
 const LASTING: [(&str, &str); 17] = [
     ("certificate expired", "the server's certificate has expired"),
     (
@@ -46,13 +46,13 @@ const LASTING: [(&str, &str); 17] = [
     ),
     (
         "invalid peer certificate",
-        "the server's certificate is not believed: put its authority's into the credentials as ca.crt",
+        "the server's certificate is not trusted: add its CA certificate to the credentials as ca.crt",
     ),
-    ("HTTP request to an HTTPS server", "the server speaks TLS: begin the endpoint with https://"),
-    ("InvalidContentType", "the server speaks no TLS: begin the endpoint with http://"),
-    ("NoSuchBucket", "there is no such bucket: make it"),
-    ("ContainerNotFound", "there is no such container: make it"),
-    ("incorrectly configured region", "the bucket is in another region: name it"),
+    ("HTTP request to an HTTPS server", "the server requires TLS: begin the endpoint with https://"),
+    ("InvalidContentType", "the server does not use TLS: begin the endpoint with http://"),
+    ("NoSuchBucket", "there is no such bucket: create it"),
+    ("ContainerNotFound", "there is no such container: create it"),
+    ("incorrectly configured region", "the bucket is in another region: set the region"),
     ("AuthorizationHeaderMalformed", "the region or the access key is wrong"),
     ("RequestTimeTooSkewed", "the clock of this machine is wrong"),
     ("ExpiredToken", "the credentials have expired"),
@@ -75,13 +75,13 @@ trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
 
 impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 
-/// By name, in lower case.
+/// Environment variables and credential files, by lowercase name.
 type Variables = BTreeMap<String, String>;
 
 struct Cloud {
     location: Location,
     options: Options,
-    /// With what it was made from.
+    /// The client, and the variables that it was built from.
     client: Mutex<(Arc<dyn Client>, Variables)>,
     /// Whether the server has asked for checksums, as a bucket with S3 Object Lock does. They cost CPU time, so other buckets get none.
     needs_checksums: AtomicBool,
@@ -105,9 +105,9 @@ pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Sto
     }))
 }
 
-/// The server for `gs://`, where one is named that is not Google's.
+/// Returns the endpoint for `gs://` if one is configured and it is not Google's.
 fn find_emulator(options: &Options, variables: &Variables) -> Result<Option<String>, String> {
-    // Google's libraries take the variable without a scheme, too, or with the API's path.
+    // Google's libraries also accept the variable without a scheme, or with the API path.
     let host = variables.get("storage_emulator_host").map(|host| host.trim()).filter(|host| !host.is_empty());
     let host = host.map(|host| if host.contains("://") { host.to_owned() } else { format!("http://{host}") });
     let Some(named) = options.endpoint.clone().or(host) else { return Ok(None) };
@@ -160,7 +160,7 @@ impl Cloud {
     }
 }
 
-/// Those of the environment, and on top the files of the credentials.
+/// Reads the environment variables, overridden by the files in the credentials directory.
 fn read_variables(location: &Location, options: &Options) -> Result<Variables, String> {
     let environment = std::env::vars_os();
     let mut all: Variables = environment
@@ -187,7 +187,7 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
     Ok(all)
 }
 
-/// The variables with that beginning that a builder knows.
+/// Returns the variables with the prefix `start` that a builder recognizes.
 fn known<'a, K: std::str::FromStr>(
     all: &'a Variables,
     start: &'a str,
@@ -202,7 +202,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
     let connection = connection.map(|text| Connection::parse(text)).transpose()?;
     let endpoint = options.endpoint.as_deref().map(|endpoint| endpoint.trim().trim_end_matches('/'));
     let endpoint = endpoint.or(connection.as_ref().map(|connection| connection.endpoint.as_str()));
-    // `object_store` panics at its first request where these make no URI, or no header.
+    // `object_store` panics on its first request if these values do not form a valid URI or header.
     let names_endpoint = |name: &str| match location.scheme() {
         Scheme::Azure => {
             matches!(name, "azure_storage_endpoint" | "azure_endpoint" | "azurite_blob_storage_url")
@@ -218,11 +218,11 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
     let mut texts = in_headers.iter().filter_map(|name| variables.get(*name)).chain(&options.region);
     if !texts.all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Err(
-            "the region, the access key or the session token has a blank or a line break in it".to_owned()
+            "the region, the access key or the session token contains a space or a line break".to_owned()
         );
     }
     let http = Http::new(variables.get(AUTHORITIES).map(String::as_str))?;
-    // Requests are repeated one level up, where all of them share a rate.
+    // `Requests` does the retrying, so that all retries share one rate limit.
     let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let name = location.root();
     let built: object_store::Result<Arc<dyn Client>> = match location.scheme() {
@@ -257,7 +257,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             if let Some(key) = variables.get("azure_storage_key") {
                 builder = builder.with_access_key(key);
             }
-            // Last: it counts before the other variables, as for Azure's own tools.
+            // Applied last because it overrides the other variables, as in Azure's own tools.
             if let Some(connection) = &connection {
                 builder = apply_connection(builder, connection);
             }
@@ -269,8 +269,8 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
                 .map(|one| Arc::new(one) as _)
         }
         Scheme::S3 | Scheme::File => {
-            // Hashing every record costs more than all else that a broker does with it; batches have checksums. Deleting
-            // one object by a request for many is what other servers most often lack.
+            // Hashing the payload would cost more than all other processing of a record, and batches have
+            // their own checksums. Bulk delete is the feature that S3-compatible servers most often lack.
             let mut builder =
                 AmazonS3Builder::new().with_unsigned_payload(true).with_disable_bulk_delete(true);
             for (key, value) in known(variables, "aws_") {
@@ -294,7 +294,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
 }
 
 fn apply_connection(builder: MicrosoftAzureBuilder, connection: &Connection) -> MicrosoftAzureBuilder {
-    // Only a key signs with the account's name, and the builder wants one in any case.
+    // Only key authentication uses the account name, but the builder always requires one.
     let builder = builder.with_account(connection.account.as_deref().unwrap_or("unnamed"));
     let (kind, name, secret) = match (&connection.key, &connection.signature) {
         (Some(key), _) => ("access_key", AzureConfigKey::AccessKey, key),
@@ -315,7 +315,7 @@ fn is_endpoint(text: &str) -> bool {
     uri.is_some_and(|uri| has_server(&uri) && uri.query().is_none())
 }
 
-/// The storage account in `https://account.blob.core.windows.net`.
+/// Extracts the storage account from `https://account.blob.core.windows.net`.
 fn account_in(endpoint: &str) -> Option<&str> {
     Some(endpoint.strip_prefix("https://")?.split_once(".blob.")?.0)
 }
@@ -328,7 +328,8 @@ fn asks_for_checksum(error: &Error) -> bool {
 
 fn explain(error: &Error) -> BucketError {
     let whole = error.to_string();
-    // What stands before the dash names the request and how long it took, which makes each message another.
+    // Drop the text before the dash. It has the request and its duration, which would make every message
+    // unique.
     let answer = whole.split_once(" - ").map_or(whole.as_str(), |(_, answer)| answer);
     let answer = answer.replace("Server returned non-2xx status code: ", "");
     let between = |open: &str, close: &str| Some(answer.split_once(open)?.1.split_once(close)?.0);
@@ -344,7 +345,7 @@ fn explain(error: &Error) -> BucketError {
         return BucketError::Denied(format!("{advice} ({shown})"));
     }
     match error {
-        // Two conditional writes were under way at once, and neither need have won.
+        // Two conditional writes overlapped, and possibly neither succeeded.
         _ if answer.contains("ConditionalRequestConflict") => BucketError::Unavailable(shown),
         Error::NotFound { .. } => BucketError::NotFound,
         Error::Precondition { .. } | Error::AlreadyExists { .. } => BucketError::LostRace,
@@ -355,7 +356,7 @@ fn explain(error: &Error) -> BucketError {
             || whole.contains("/metadata/identity/") =>
         {
             BucketError::Unavailable(format!(
-                "no credentials are given, and the machine's identity gives none: {shown}"
+                "no credentials are configured, and the instance metadata service provided none: {shown}"
             ))
         }
         _ => BucketError::Unavailable(shown),

@@ -102,8 +102,8 @@ impl Bucket {
             Err(BucketError::LostRace) => Ok(()),
             Err(error) => Err(error),
             Ok(_) => Err(BucketError::Denied(format!(
-                "the server of {} ignores conditions of writes (If-Match, If-None-Match), which keep records safe \
-                 there: use a version of it that obeys them",
+                "the server of {} ignores write preconditions (If-Match, If-None-Match), which are needed to keep \
+                                 records safe: use a server version that enforces them",
                 self.location
             ))),
         }

@@ -1,4 +1,5 @@
-//! `AZURE_STORAGE_CONNECTION_STRING`, as Azure's portal shows it. Errors repeat nothing of it: it has a key in it.
+//! Parses `AZURE_STORAGE_CONNECTION_STRING` as the Azure portal shows it. Errors never quote it, because it
+//! contains a key.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ const DEVELOPMENT_KEY: &str =
     "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
 const DEVELOPMENT_PORT: u16 = 10_000;
 
-/// What a connection string says of blobs.
+/// The Blob Storage fields of a connection string.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Connection {
     pub endpoint: String,
@@ -25,7 +26,7 @@ impl Connection {
             let pair = pair.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
             let (name, value) =
                 pair.filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic())).ok_or_else(
-                    || wrong("is a list such as AccountName=…;AccountKey=…, without blanks in its values"),
+                    || wrong("must be a list such as AccountName=…;AccountKey=…, without spaces in its values"),
                 )?;
             all.insert(name.to_ascii_lowercase(), value);
         }
@@ -86,8 +87,8 @@ mod tests {
     #[test]
     fn an_error_says_what_is_missing_and_shows_no_key() {
         for (text, says) in [
-            ("secret", "is a list"),
-            ("AccountName=a\nb;AccountKey=secret", "without blanks"),
+            ("secret", "must be a list"),
+            ("AccountName=a\nb;AccountKey=secret", "without spaces"),
             ("BlobEndpoint=https://own.example;AccountKey=secret", "no AccountName"),
             ("UseDevelopmentStorage=false;SharedAccessSignature=secret", "needs AccountName"),
         ] {

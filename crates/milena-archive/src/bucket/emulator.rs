@@ -1,5 +1,5 @@
-//! An emulator of Google Cloud Storage, such as fake-gcs-server, by the JSON API and without credentials. `object_store` speaks
-//! the XML API, by which emulators take no writes.
+//! The backend for Google Cloud Storage emulators such as fake-gcs-server. It uses the JSON API without
+//! credentials, because emulators do not accept writes through the XML API that `object_store` uses.
 
 use std::ops::Range;
 
@@ -25,12 +25,12 @@ use super::{
 
 pub(super) struct Emulator {
     pub http: Http,
-    /// Without a slash at its end.
+    /// The endpoint URL, without a trailing slash.
     pub endpoint: String,
     pub bucket: String,
 }
 
-/// The API writes its numbers as strings.
+/// An object's metadata. The API encodes numbers as strings.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Object {
@@ -49,7 +49,8 @@ struct Objects {
 }
 
 impl Emulator {
-    /// `api`: empty, `/download` or `/upload`. `rest` follows the path of the bucket's objects.
+    /// Sends a request. `api` is empty, `/download` or `/upload`, and `rest` is appended to the path of the
+    /// bucket's objects.
     async fn send(
         &self,
         method: Method,
@@ -74,7 +75,7 @@ impl Emulator {
             format!("{}: {text}", head.status)
         };
         match head.status {
-            // The second: an upload goes on.
+            // 308 means that a resumable upload is incomplete and can continue.
             status if status.is_success() || status == StatusCode::PERMANENT_REDIRECT => {
                 Ok((head.headers, body))
             }
@@ -84,7 +85,7 @@ impl Emulator {
                 Err(BucketError::Denied(format!("{NOT_IMPLEMENTED} ({})", shown())))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(BucketError::Denied(format!(
-                "an emulator gets no credentials: name another address of Google's own storage in GOOGLE_BASE_URL ({})",
+                "no credentials are sent to an emulator: to reach Google Cloud Storage at another address, set GOOGLE_BASE_URL ({})",
                 shown()
             ))),
             _ => Err(BucketError::Unavailable(shown())),
@@ -139,14 +140,14 @@ impl Store for Emulator {
         let path = ("/upload", format!("?uploadType=resumable&name={}", escape(key)));
         Box::pin(async move {
             let (headers, _) = self.send(Method::POST, path, None, &[]).await.map_err(of_bucket)?;
-            // The host in it may be one that only the emulator's own container knows.
+            // Use only the ID, because the URL's host may resolve only inside the emulator's container.
             let url = headers.get(LOCATION).and_then(|url| url.to_str().ok()).unwrap_or_default();
             let id = url.split(['?', '&']).find_map(|pair| pair.strip_prefix("upload_id="));
-            id.map(str::to_owned).ok_or_else(|| unavailable("the emulator names no upload"))
+            id.map(str::to_owned).ok_or_else(|| unavailable("the emulator returned no upload ID"))
         })
     }
 
-    /// The id of a part is where it ends.
+    /// Uploads a part, and returns its end position as the part ID.
     fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> Answer<'a, String> {
         let start = index as u64 * PART as u64;
         let end = start + size_of_pieces(pieces);
@@ -163,9 +164,9 @@ impl Store for Emulator {
             if made.size == size {
                 return Ok(());
             }
-            // fake-gcs-server appends a part once more that is repeated.
+            // fake-gcs-server appends a retried part twice.
             self.delete(key).await?;
-            Err(unavailable(format!("the emulator has made {} bytes of {size}", made.size)))
+            Err(unavailable(format!("the emulator stored {} bytes instead of {size}", made.size)))
         })
     }
 
@@ -173,7 +174,7 @@ impl Store for Emulator {
         let path = ("/upload", format!("?uploadType=resumable&upload_id={id}"));
         Box::pin(async move {
             match self.send(Method::DELETE, path, None, &[]).await {
-                // That is how the API says that it worked.
+                // The API reports a canceled upload with status 499.
                 Err(BucketError::Unavailable(why)) if why.starts_with("499") => Ok(()),
                 outcome => outcome.map(drop),
             }
@@ -210,27 +211,27 @@ fn unavailable(why: impl ToString) -> BucketError {
     BucketError::Unavailable(why.to_string())
 }
 
-/// What a write or a list does not find is the bucket.
+/// Maps a 404 for a write or a list, which means that the bucket does not exist.
 fn of_bucket(error: BucketError) -> BucketError {
     match error {
-        BucketError::NotFound => BucketError::Denied("there is no such bucket: make it".to_owned()),
+        BucketError::NotFound => BucketError::Denied("there is no such bucket: create it".to_owned()),
         error => error,
     }
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, BucketError> {
     serde_json::from_slice(body)
-        .map_err(|error| unavailable(format!("no answer of Google's JSON API: {error}")))
+        .map_err(|error| unavailable(format!("invalid response from the emulator's JSON API: {error}")))
 }
 
 fn version(generation: &str) -> Result<Version, BucketError> {
     if generation.is_empty() {
-        return Err(unavailable("the emulator names no generation of the object"));
+        return Err(unavailable("the emulator returned no object generation"));
     }
     Ok(Version { e_tag: None, generation: Some(generation.to_owned()) })
 }
 
-/// For a segment of a path, or a value in a query.
+/// Percent-encodes a path segment or query value.
 fn escape(text: &str) -> String {
     let escaped = text.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
         true => char::from(byte).to_string(),

@@ -1,4 +1,4 @@
-//! A bucket in memory that fails as a seed says, for tests.
+//! An in-memory bucket with seeded fault injection, for tests.
 
 use std::{ops::Range, sync::Arc};
 
@@ -12,7 +12,7 @@ use super::{
     store::{Answer, Condition, Page, Part, Store},
 };
 
-/// Changes how a bucket of [`super::Bucket::faulty`] fails.
+/// Controls the faults of a bucket from [`super::Bucket::faulty`].
 #[derive(Clone)]
 pub struct Faults(Arc<Mutex<Plan>>);
 
@@ -33,17 +33,17 @@ impl Faults {
         })))
     }
 
-    /// So many of a hundred requests fail from now on; half of those are carried out, and their answer is lost.
+    /// Sets the percentage of requests that fail. Half of those take effect and lose their response.
     pub fn set_percent(&self, percent: u32) {
         self.0.lock().percent = percent;
     }
 
-    /// Whether every request is refused.
+    /// Sets whether every request fails.
     pub fn set_down(&self, down: bool) {
         self.0.lock().down = down;
     }
 
-    /// Whether no request is ever answered.
+    /// Sets whether every request hangs.
     pub fn set_hanging(&self, hangs: bool) {
         self.0.lock().hangs = hangs;
     }
@@ -57,7 +57,7 @@ impl Faults {
             return request();
         }
         if !plan.down && plan.random.random() {
-            // Memory has carried it out by the time that it returns.
+            // The in-memory store applies a request before it returns the future.
             drop(request());
         }
         Box::pin(std::future::ready(Err(BucketError::Unavailable("503 Slow Down".to_owned()))))

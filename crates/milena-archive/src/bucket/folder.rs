@@ -1,4 +1,5 @@
-//! Objects as files in a folder, which several processes may share. `object_store` has no conditional writes there.
+//! The `file://` backend, whose directory several processes may share. `object_store` has no conditional
+//! writes for files.
 
 use std::{
     fs::{self, File},
@@ -19,9 +20,9 @@ use super::{
     upload::PART,
 };
 
-/// The end of the name of a file that is not an object yet.
+/// File name suffix of an incomplete upload.
 const UNFINISHED: &str = ".unfinished";
-/// Such a file that nobody has written to for so long was left by a crash.
+/// Age after which an incomplete upload counts as left behind by a crash.
 const ABANDONED: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct Folder(Arc<Path>);
@@ -31,16 +32,16 @@ impl Folder {
         Folder(root.into())
     }
 
-    /// Does the work aside, with the folder and the path of the key.
+    /// Runs `work` on a blocking thread, with the root directory and the key's path.
     fn aside<T: Send + 'static>(
         &self,
         key: &str,
         work: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
     ) -> Answer<'static, T> {
-        // Names come from manifests, too, which nothing here may trust.
+        // Names can come from manifests, which are untrusted input.
         if key.starts_with('/') || key.split('/').any(|part| part == "..") {
             return Box::pin(std::future::ready(Err(BucketError::Denied(format!(
-                "{key} is no name of an object"
+                "{key} is not a valid object name"
             )))));
         }
         let (root, path) = (self.0.clone(), self.0.join(key));
@@ -54,8 +55,8 @@ impl Folder {
 
 fn explain(root: &Path, path: &Path, error: &io::Error) -> BucketError {
     match error.kind() {
-        // A volume that is not mounted must not look like a bucket without objects.
-        _ if !root.is_dir() => BucketError::Unavailable(format!("there is no folder {}", root.display())),
+        // An unmounted volume must not look like an empty bucket.
+        _ if !root.is_dir() => BucketError::Unavailable(format!("directory {} does not exist", root.display())),
         io::ErrorKind::NotFound => BucketError::NotFound,
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             BucketError::Denied(format!("{}: {error}", path.display()))
@@ -64,7 +65,7 @@ fn explain(root: &Path, path: &Path, error: &io::Error) -> BucketError {
     }
 }
 
-/// As with S3, the version follows from the content.
+/// Derives the version from the content, as S3 does.
 fn version_of(bytes: &[u8]) -> Version {
     Version::tagged(digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
 }
@@ -73,9 +74,9 @@ fn unfinished(path: &Path, id: &str) -> PathBuf {
     path.with_file_name(format!(".{id}{UNFINISHED}"))
 }
 
-/// Makes an empty file beside `path`, and the folders above it; answers with its id.
+/// Creates an empty temporary file next to `path`, and any missing parent directories. Returns the upload ID.
 fn begin(root: &Path, path: &Path) -> io::Result<String> {
-    // Under the lock, so that no deletion takes the empty folders away meanwhile.
+    // The lock keeps a concurrent deletion from removing the empty directories.
     let _lock = lock(root)?;
     fs::create_dir_all(path.parent().unwrap_or(root))?;
     let id = Uuid::new_v4().simple().to_string();
@@ -89,7 +90,8 @@ fn write_at(file: &Path, position: u64, pieces: &[Bytes]) -> io::Result<()> {
     pieces.iter().try_for_each(|piece| file.write_all(piece))
 }
 
-/// Gives an unfinished file its name, durably, if `allows` agrees while no other writer can come between.
+/// Durably renames a temporary file to `path` if `allows` returns true. The check and the rename happen under
+/// one lock.
 fn publish(
     root: &Path,
     file: &Path,
@@ -137,7 +139,8 @@ fn walk(folder: &Path, start: &str, deep: bool, page: &mut Page) -> io::Result<(
     Ok(())
 }
 
-/// Removes what crashed writers left in a folder. Only a writer does so: lists are also read of other clusters' folders.
+/// Removes temporary files of crashed writers. Only writes call this, because listings also read other
+/// clusters' directories.
 fn remove_abandoned(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
@@ -188,7 +191,7 @@ impl Store for Folder {
             if !matches!(published, Ok(true)) {
                 let _ = fs::remove_file(&file);
             }
-            // Segments are written without a condition, and are too large to be hashed for nothing.
+            // Skip the hash for unconditional writes, which include large segments.
             let version = || if wanted.is_some() { version_of(&pieces.concat()) } else { Version::default() };
             Ok(published?.then(version))
         });

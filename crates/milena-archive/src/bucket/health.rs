@@ -1,4 +1,4 @@
-//! What was asked of a bucket, and whether it works.
+//! Request counters and the health of a bucket.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 
 use super::BucketError;
 
-/// Kinds of requests, as price lists have them.
+/// The kinds of requests, as cloud providers bill them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Reads an object, or a range of it.
     Get,
     /// Writes an object, or is a step of an upload.
     Put,
-    /// Reads a page of a list.
+    /// Reads one page of a listing.
     List,
-    /// Deletes an object, or gives an upload up.
+    /// Deletes an object or aborts an upload.
     Delete,
 }
 
@@ -28,7 +28,7 @@ impl Request {
         [(Request::Get, "get"), (Request::Put, "put"), (Request::List, "list"), (Request::Delete, "delete")];
 }
 
-/// Counts from the start of the process on. Each attempt is a request.
+/// Counters since the start of the process. Each attempt counts as a request.
 #[derive(Debug, Default)]
 pub struct Counters {
     requests: [AtomicU64; 4],
@@ -38,22 +38,22 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Requests of a kind.
+    /// Returns the number of requests of a kind.
     pub fn requests(&self, kind: Request) -> u64 {
         self.requests.get(kind as usize).map_or(0, |count| count.load(Relaxed))
     }
 
-    /// Those that were denied, failed or took too long.
+    /// Returns the number of requests of a kind that were denied, failed or timed out.
     pub fn errors(&self, kind: Request) -> u64 {
         self.errors.get(kind as usize).map_or(0, |count| count.load(Relaxed))
     }
 
-    /// Bytes that came from the bucket.
+    /// Returns the bytes read from the bucket.
     pub fn bytes_read(&self) -> u64 {
         self.read.load(Relaxed)
     }
 
-    /// Bytes that it took.
+    /// Returns the bytes written to the bucket.
     pub fn bytes_written(&self) -> u64 {
         self.written.load(Relaxed)
     }
@@ -82,16 +82,16 @@ impl Counters {
     }
 }
 
-/// Requests of some kind have failed, with all their repeats, and none of that kind has worked since.
+/// An ongoing failure: a request failed after all retries, and no request of its kind has succeeded since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// When the first one failed.
+    /// The time of the first failure.
     pub since: SystemTime,
-    /// Why the last one did.
+    /// The most recent error.
     pub error: BucketError,
 }
 
-/// By kind of request, for a policy may allow reads and deny writes.
+/// The ongoing failures by kind of request, because a bucket policy may allow reads and deny writes.
 #[derive(Default)]
 pub(super) struct Health(Mutex<[Option<Trouble>; 4]>);
 
@@ -99,7 +99,8 @@ impl Health {
     pub(super) fn note(&self, kind: Request, failure: Option<&BucketError>) {
         let mut all = self.0.lock();
         if failure.is_none() {
-            // The bucket answers again; requests of another kind may not come for hours.
+            // A successful write clears transient failures of all kinds, because other kinds may not be sent
+            // for hours.
             for trouble in all.iter_mut().filter(|_| kind == Request::Put) {
                 trouble.take_if(|trouble| matches!(trouble.error, BucketError::Unavailable(_)));
             }

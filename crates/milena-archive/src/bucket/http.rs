@@ -1,4 +1,4 @@
-//! `object_store`'s requests over the hyper and rustls that the broker has anyway.
+//! An HTTP client for `object_store`, based on the hyper and rustls that the broker already links.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use object_store::{
     },
 };
 
-/// A server that has not taken a connection by then is tried again.
+/// Timeout for connecting.
 const CONNECT: Duration = Duration::from_secs(5);
 /// S3 closes connections that were idle for 20 s.
 const IDLE: Duration = Duration::from_secs(15);
@@ -24,7 +24,8 @@ const AGENT: &str = concat!("milena/", env!("CARGO_PKG_VERSION"));
 pub(super) struct Http(Client<HttpRequestBody>);
 
 impl Http {
-    /// Believes these authorities, in PEM; without them those that this machine believes, or browsers where it has none.
+    /// Creates a client that trusts the given PEM CA certificates. The default is the system's CAs, or the
+    /// bundled web roots if it has none.
     pub(super) fn new(authorities: Option<&str>) -> Result<Http, String> {
         let config = ClientConfig {
             ca_pem: authorities,
@@ -53,7 +54,7 @@ impl HttpConnector for Http {
 }
 
 impl HttpService for Http {
-    // What the macro `async_trait` makes of an `async fn`.
+    // This is the expansion of an `async fn` under `async_trait`.
     fn call<'own, 'call>(
         &'own self,
         mut request: HttpRequest,

@@ -1,4 +1,4 @@
-//! URLs of prefixes, as people write them.
+//! Parses and normalizes the URLs of prefixes.
 
 use std::{
     fmt,
@@ -6,16 +6,16 @@ use std::{
     str::FromStr,
 };
 
-/// Which kind of storage a URL names.
+/// The kind of storage that a URL refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Scheme {
-    /// S3, and what speaks like it.
+    /// S3 and S3-compatible servers.
     S3,
     /// Google Cloud Storage.
     Google,
     /// Azure Blob Storage.
     Azure,
-    /// A folder.
+    /// A local directory.
     File,
 }
 
@@ -28,7 +28,7 @@ pub struct Location {
     scheme: Scheme,
     /// The bucket's name, or the folder's absolute path.
     root: String,
-    /// Without slashes at its ends; empty for a folder.
+    /// The prefix without leading or trailing slashes; empty for `file://`.
     prefix: String,
 }
 
@@ -37,17 +37,17 @@ impl Location {
         Location { scheme: Scheme::S3, root: "memory".to_owned(), prefix: "own".to_owned() }
     }
 
-    /// Which kind of storage it is.
+    /// Returns the kind of storage.
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
-    /// The bucket's name, or the folder's absolute path.
+    /// Returns the bucket name, or the absolute path of the directory.
     pub fn root(&self) -> &str {
         &self.root
     }
 
-    /// Whether both are the same, or one lies within the other.
+    /// Returns whether the locations are equal or one contains the other.
     pub fn overlaps(&self, other: &Location) -> bool {
         let [own, other] = [self, other].map(|one| format!("{}/", one.to_string().trim_end_matches('/')));
         own.starts_with(&other) || other.starts_with(&own)
@@ -72,19 +72,19 @@ impl FromStr for Location {
         let Some((_, scheme)) = SCHEMES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(scheme))
         else {
             return Err(format!(
-                "{scheme}:// names no bucket: use {forms}; the address of a server is its endpoint"
+                "unsupported scheme {scheme}://: use {forms}, and set a server's address as the endpoint"
             ));
         };
         if scheme == Scheme::File {
             return Ok(Location { scheme, root: absolute(rest)?, prefix: String::new() });
         }
-        // The text is not repeated: it may have a password in it.
+        // The error does not quote the URL, which may contain a password.
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/-_.=".contains(letter);
         let mut parts = rest.split('/').filter(|part| !part.is_empty());
         if !rest.chars().all(is_plain) || parts.clone().any(|part| part == "." || part == "..") {
             return Err(
-                "a bucket and its prefix are named by letters, digits and - _ . = /; credentials and the \
-                        server's address are given apart"
+                "a bucket name and prefix may contain only letters, digits and - _ . = /; set credentials and \
+                                 the endpoint separately"
                     .to_owned(),
             );
         }
@@ -94,7 +94,7 @@ impl FromStr for Location {
     }
 }
 
-/// One spelling for each folder, so that two URLs can be compared.
+/// Normalizes a path, so that two URLs can be compared.
 fn absolute(path: &str) -> Result<String, String> {
     let path = std::path::absolute(Path::new(path))
         .map_err(|_| "the folder is missing: file:///folder".to_owned())?;

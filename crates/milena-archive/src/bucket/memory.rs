@@ -1,4 +1,4 @@
-//! Objects in memory, for tests.
+//! The in-memory backend, for tests.
 
 use std::{collections::BTreeMap, future::ready, ops::Range, time::SystemTime};
 
@@ -17,7 +17,7 @@ pub(super) struct Memory(Mutex<State>);
 struct State {
     objects: BTreeMap<String, Object>,
     uploads: BTreeMap<String, BTreeMap<usize, Vec<u8>>>,
-    /// Gives versions and uploads their ids.
+    /// The counter for version and upload IDs.
     count: u64,
 }
 

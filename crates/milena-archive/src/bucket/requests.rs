@@ -1,4 +1,4 @@
-//! Deadlines and repeats.
+//! Timeouts, retries and concurrency limits for bucket requests.
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use tracing::debug;
 
 use super::{BucketError, Counters, Request, health::Health, store::Answer};
 
-/// An attempt may take so long, and longer by the time that its bytes take at [`SLOWEST`].
+/// Base timeout of an attempt. The time to transfer its bytes at [`SLOWEST`] is added.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// In bytes a second.
+/// The lowest acceptable transfer rate, in bytes per second.
 const SLOWEST: u64 = 256 * 1024;
-/// The pauses before the repeats of a request, each shortened by up to a half at random.
+/// The delays before retries. Each is randomly shortened by up to half.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1600)];
-/// Repeats of all requests together are at least so far apart: a bucket that asks for less must get less.
+/// Minimum interval between any two retries, so that retries do not overload a bucket that is throttling.
 const BETWEEN_REPEATS: Duration = Duration::from_millis(50);
-/// A request is given up whose repeat would have to wait longer for its turn.
+/// Maximum time that a retry waits for its slot. Beyond it, the request fails.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-/// Most reads under way, and most other requests: uploads that hang must not keep consumers waiting.
+/// Maximum number of concurrent reads, and separately of other requests, so that hanging uploads do not block
+/// consumers.
 const AT_A_TIME: usize = 32;
 
-/// What all requests of a process to its buckets share.
+/// The state that all bucket requests of a process share.
 pub(super) struct Requests {
     pub counters: Counters,
     pub health: Health,
@@ -47,7 +48,7 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// Makes attempts at a request that moves `size` bytes until one is answered, or there were enough.
+    /// Sends a request that transfers `size` bytes, and retries transient failures.
     pub(super) async fn send<'a, T>(
         &self,
         kind: Request,
@@ -63,7 +64,7 @@ impl Requests {
                 attempt().await
             };
             let outcome = timeout(deadline, in_turn).await.unwrap_or_else(|_| {
-                Err(BucketError::Unavailable(format!("no answer within {} s", deadline.as_secs())))
+                Err(BucketError::Unavailable(format!("no response within {} s", deadline.as_secs())))
             });
             let is_failure =
                 |error: &&BucketError| !matches!(error, BucketError::NotFound | BucketError::LostRace);
@@ -74,13 +75,17 @@ impl Requests {
                 self.health.note(kind, failure);
                 return outcome;
             };
-            debug!(?kind, ?failure, "a request to the bucket is repeated");
+            debug!(
+                            ?kind,
+                            error = failure.map(tracing::field::display),
+                            "bucket request failed; retrying"
+                        );
             drop(outcome);
             sleep_until(turn).await;
         }
     }
 
-    /// When a repeat may be sent; none where too many wait already.
+    /// Returns when a retry may be sent, or `None` if too many retries are already waiting.
     fn take_turn(&self, pause: Duration) -> Option<Instant> {
         let now = Instant::now();
         let mut last = self.last_repeat.lock();

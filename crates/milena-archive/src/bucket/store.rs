@@ -1,4 +1,4 @@
-//! What a kind of object storage has to do: single requests, by whole keys, without deadlines or repeats.
+//! The interface of a storage backend: single requests by full key, without timeouts or retries.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use super::{BucketError, Entry, Version};
 /// The outcome of one request.
 pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, BucketError>>;
 
-/// When a write is carried out.
+/// The precondition of a write.
 #[derive(Clone, Copy)]
 pub(super) enum Condition<'a> {
     Always,
@@ -19,7 +19,7 @@ pub(super) enum Condition<'a> {
 }
 
 impl Condition<'_> {
-    /// Whether it holds for an object of that version, or for none.
+    /// Checks the precondition against the object's current version, which is `None` if it does not exist.
     pub(super) fn check(self, there: Option<&Version>) -> Result<(), BucketError> {
         let holds = match self {
             Condition::Always => true,
@@ -34,19 +34,19 @@ impl Condition<'_> {
 #[derive(Clone, Copy)]
 pub(super) struct Part<'a> {
     pub key: &'a str,
-    /// Of the upload.
+    /// The upload ID.
     pub id: &'a str,
     pub index: usize,
     pub pieces: &'a [Bytes],
 }
 
-/// A part of a list, with whole keys.
+/// One page of a listing, with full keys.
 #[derive(Default)]
 pub(super) struct Page {
     pub entries: Vec<Entry>,
-    /// Without a slash at the end.
+    /// The folders, without a trailing slash.
     pub folders: Vec<String>,
-    /// Asks for the next page.
+    /// The continuation token for the next page.
     pub next: Option<String>,
 }
 
@@ -57,17 +57,18 @@ pub(super) trait Store: Send + Sync {
 
     fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version>;
 
-    /// Answers with the id of the upload.
+    /// Starts a multipart upload and returns its ID.
     fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String>;
 
-    /// Answers with the id of the part. All parts but the last have the same size.
+    /// Uploads a part and returns its ID. All parts except the last have the same size.
     fn put_part<'a>(&'a self, part: Part<'a>) -> Answer<'a, String>;
 
     fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()>;
 
     fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()>;
 
-    /// `start` is empty or ends with a slash. `deep`: all objects below it, else what is right in it.
+    /// Lists the keys below `start`, which is empty or ends with a slash. The listing is recursive if `deep`
+    /// is set.
     fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page>;
 
     fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()>;

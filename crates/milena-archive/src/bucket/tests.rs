@@ -13,7 +13,7 @@ async fn names(bucket: &Bucket, folder: &str) -> Vec<String> {
     bucket.list(folder).await.unwrap().into_iter().map(|entry| entry.name).collect()
 }
 
-/// Bytes in which no part is like another.
+/// Returns data in which every upload part differs.
 fn large() -> Bytes {
     let blocks: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte; 70_001]).collect();
     blocks.concat().into()
@@ -95,7 +95,7 @@ async fn an_upload_is_whole_or_is_not_there() {
     for seed in 0..12 {
         let (bucket, faults) = Bucket::faulty(seed, 60);
         let mut upload = bucket.upload("large");
-        // A caller that passes over an error must not get an object with a hole.
+        // A caller that ignores an error must not get an object with a gap.
         let _ = upload.write(bytes.clone()).await;
         let finished = upload.finish().await.is_ok();
         faults.set_percent(0);
@@ -113,7 +113,7 @@ async fn requests_end_in_time_and_repeats_stay_below_a_rate() {
     let (bucket, faults) = Bucket::faulty(1, 0);
     faults.set_hanging(true);
     let begun = Instant::now();
-    assert_eq!(bucket.get("m").await, Err(BucketError::Unavailable("no answer within 15 s".to_owned())));
+    assert_eq!(bucket.get("m").await, Err(BucketError::Unavailable("no response within 15 s".to_owned())));
     assert!(begun.elapsed() < Duration::from_secs(65));
     faults.set_hanging(false);
     faults.set_down(true);
@@ -187,6 +187,6 @@ fn an_endpoint_in_azures_variables_needs_its_scheme() {
         std::fs::write(dir.path().join(name), "localhost:10000").unwrap();
         let options = Options { credentials: Some(dir.path().to_owned()), ..Options::default() };
         let error = Bucket::open(&"az://records/a".parse().unwrap(), &options).unwrap_err();
-        assert!(error.contains("an endpoint is"), "{name}: {error}");
+        assert!(error.contains("the endpoint must be"), "{name}: {error}");
     }
 }

@@ -1,4 +1,4 @@
-//! A large object, written part by part.
+//! Multipart uploads of large objects.
 
 use bytes::Bytes;
 
@@ -7,21 +7,22 @@ use super::{
     store::{Condition, Part},
 };
 
-/// The size of every part but the last. S3 takes 10,000 parts of at least 5 MiB; some servers want them all alike.
+/// Size in bytes of every part except the last. S3 accepts 10,000 parts of at least 5 MiB, and some servers
+/// require equal sizes.
 pub(super) const PART: usize = 8 << 20;
 
-/// An object on its way to the bucket; it holds one part in memory at most. One that is dropped unfinished is given up.
+/// A streaming upload, which buffers at most one part. Dropping it before it is finished aborts it.
 pub struct Upload {
     bucket: Bucket,
     name: String,
-    /// What is not sent yet: less than a part.
+    /// Buffered data, which is less than one part.
     pieces: Vec<Bytes>,
     buffered: usize,
-    /// The bucket's id of the upload, from its first part on.
+    /// The upload ID, once the first part has been started.
     id: Option<String>,
     parts: Vec<String>,
     sent: u64,
-    /// Why a part is missing: such an object must never be finished.
+    /// Set if a part is missing. The upload must then never be finished.
     broken: Option<BucketError>,
 }
 
@@ -56,7 +57,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes the object appear, and answers with its size.
+    /// Completes the upload, which makes the object visible, and returns its size.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -71,9 +72,10 @@ impl Upload {
         }
         let (bucket, key) = (&self.bucket, self.bucket.location.key(&self.name));
         let finish = || bucket.store.finish_upload(&key, &id, &self.parts);
-        // Putting the parts together takes some servers as long as copying them.
+        // On some servers, assembling the parts takes as long as copying them.
         if let Err(error) = bucket.requests.send(Request::Put, self.sent / 64, &finish).await {
-            // An attempt whose answer was lost has ended the upload, so that the next one does not find it.
+            // An attempt whose response was lost may have completed the upload, so that the retry did not
+            // find it.
             let end = bucket.get_range(&self.name, self.sent - 1..self.sent + 1).await;
             if !end.is_ok_and(|end| end.len() == 1) {
                 return Err(of_upload(error));
@@ -83,7 +85,7 @@ impl Upload {
         Ok(self.sent)
     }
 
-    /// Gives the upload up, so that the bucket keeps none of its parts.
+    /// Aborts the upload, so that the bucket discards its parts.
     pub async fn abort(mut self) {
         if let Some(id) = self.id.take() {
             give_up(self.bucket.clone(), self.name.clone(), id).await;
@@ -94,7 +96,7 @@ impl Upload {
         let pieces = std::mem::take(&mut self.pieces);
         self.buffered = 0;
         self.broken.clone().map_or(Ok(()), Err)?;
-        // It stays so where the caller stops waiting.
+        // Set in advance, so that it stays set if this future is canceled.
         self.broken = Some(BucketError::Unavailable("a part of the upload is missing".to_owned()));
         let (bucket, key) = (&self.bucket, self.bucket.location.key(&self.name));
         bucket.pass_gate().await?;
@@ -114,11 +116,12 @@ impl Upload {
     }
 }
 
-/// What is not found here is the upload, which a lifecycle rule may have ended: another one may work.
+/// Maps a 404 for the upload to a transient error. A lifecycle rule may have aborted the upload, and a new
+/// one may succeed.
 fn of_upload(error: BucketError) -> BucketError {
     match error {
         BucketError::NotFound => {
-            BucketError::Unavailable("the bucket does not know the upload any more".to_owned())
+            BucketError::Unavailable("the multipart upload no longer exists".to_owned())
         }
         error => error,
     }
@@ -126,7 +129,7 @@ fn of_upload(error: BucketError) -> BucketError {
 
 async fn give_up(bucket: Bucket, name: String, id: String) {
     let key = bucket.location.key(&name);
-    // Not counted as trouble: the right to do this is often left out of policies.
+    // A failure does not affect the bucket's health, because policies often omit the permission to abort.
     let abort =
         tokio::time::timeout(std::time::Duration::from_secs(15), bucket.store.abort_upload(&key, &id));
     let worked = matches!(abort.await, Ok(Ok(())));

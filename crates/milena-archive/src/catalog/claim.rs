@@ -1,4 +1,4 @@
-//! `cluster.json`: which cluster may write below a prefix, and what it began from.
+//! `cluster.json`: which cluster may write below a prefix, and what it was restored or copied from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,42 +15,45 @@ const NAME: &str = "cluster.json";
 const FOLDERS: [&str; 2] = ["topics", moments::FOLDER];
 const DELETIONS_AT_A_TIME: usize = 16;
 
-/// A cluster's claim to a prefix. The first one that is written holds.
+/// A cluster's claim to a prefix. The first claim written wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
-    /// Kafka's cluster id.
+    /// Kafka cluster ID.
     pub cluster_id: String,
-    /// The name of the KafkaCluster, for a copied object brings the id along; empty without Kubernetes.
+    /// The name of the KafkaCluster, because a copied KafkaCluster has the same cluster ID. Empty in
+    /// standalone mode.
     #[serde(default)]
     pub name: String,
-    /// The uid of the KafkaCluster, then those of other objects of it: a restored backup has the id, perhaps the name, and none
-    /// of these. Empty without Kubernetes.
+    /// The UID of the KafkaCluster, followed by those of its other objects. A restored backup has the same
+    /// cluster ID and possibly the same name, but none of these UIDs. Empty in standalone mode.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uids: Vec<String>,
     /// A random value that changes when the claim is re-created or taken over, which voids the previous owner's token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<Uuid>,
-    /// What the cluster began from, where it was not empty.
+    /// The restore that initialized the cluster; `None` if it started empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beginning: Option<Beginning>,
 }
 
-/// What a cluster was restored from, or is a copy of. It is fixed here, so that all brokers go by the same.
+/// What a cluster is restored or copied from. It is stored in the claim, so that all brokers use the same
+/// plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Beginning {
-    /// The other cluster's prefix.
+    /// The prefix of the origin cluster.
     pub url: String,
-    /// Whether this cluster is thrown away, with what it wrote.
+    /// Whether this cluster is a disposable copy, whose objects are deleted with it.
     pub is_copy: bool,
-    /// The moment that topics, settings, rights and offsets are taken from.
+    /// The time of the restore point that provides topics, configs, ACLs and offsets, in milliseconds since
+    /// the Unix epoch.
     pub catalog_ms: i64,
-    /// Up to when records are taken; none: all that there are.
+    /// The time up to which records are restored; `None` for all records.
     pub until_ms: Option<i64>,
-    /// The topics that are taken, by name.
+    /// The topics to restore, by name.
     pub topics: BTreeMap<String, Borrowed>,
-    /// Whether all of it is in place, so that clients may come.
+    /// Whether the restore is complete, so that clients may connect.
     pub done: bool,
     /// What the restore cannot deliver. Each warning names its topics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -60,17 +63,18 @@ pub struct Beginning {
     pub incomplete: BTreeSet<String>,
 }
 
-/// A topic that begins with the records of another cluster's.
+/// A topic that starts with the records of a topic in the origin cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Borrowed {
-    /// Its id there.
+    /// The topic ID in the origin.
     pub origin_id: Uuid,
-    /// How many partitions it has there.
+    /// The partition count in the origin.
     pub partitions: i32,
     /// Whether the bucket has its records.
     pub tiered: bool,
-    /// Its id here, once the beginning is done: a topic that is made anew under its name begins empty.
+    /// The topic ID in this cluster, once the restore is complete. A topic that is re-created under the same
+    /// name starts empty.
     pub id: Option<Uuid>,
     /// Sequence number of the consistent cut that has its records. None: they come from the origin's manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +85,7 @@ pub struct Borrowed {
 }
 
 impl Claim {
-    /// The claim to a prefix, if there is one.
+    /// Reads the claim to a prefix, if there is one.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -92,14 +96,14 @@ impl Claim {
         };
         let claim = serde_json::from_slice(&bytes).map_err(|error| {
             BucketError::Denied(format!(
-                "{}/{NAME} is not Milena's ({error}): use another prefix",
+                "{}/{NAME} is not a valid Milena claim ({error}): use another prefix",
                 bucket.location()
             ))
         })?;
         Ok(Some((claim, version)))
     }
 
-    /// Writes it in the place of that version, or as the first one.
+    /// Writes the claim if the stored one has version `was`, or if there is none and `was` is `None`.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -107,10 +111,10 @@ impl Claim {
         bucket.put_if(NAME, self.encode()?, was).await.map(drop)
     }
 
-    /// As [`Bucket::check_conditions`], where this is the claim in the bucket.
+    /// Runs [`Bucket::check_conditions`] on the claim object, which must currently hold this claim.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Bucket::check_conditions`].
     pub async fn check_conditions(&self, bucket: &Bucket) -> Result<(), BucketError> {
         bucket.check_conditions(NAME, self.encode()?).await
     }
@@ -119,38 +123,40 @@ impl Claim {
         serde_json::to_vec(self).map(Bytes::from).map_err(|error| BucketError::Denied(error.to_string()))
     }
 
-    /// Whether both are of one cluster, or one is of a restored backup of the other's.
+    /// Returns whether both claims have the same cluster ID and name, as a cluster and its restored backup
+    /// do.
     pub fn has_same_names(&self, other: &Claim) -> bool {
         self.cluster_id == other.cluster_id && self.name == other.name
     }
 
-    /// Whether it is the claim of the cluster that would write `own`.
+    /// Returns whether this claim belongs to the cluster that would write `own`.
     pub fn belongs_to(&self, own: &Claim) -> bool {
         self.has_same_names(own)
             && (self.uids.is_empty() || self.uids.iter().any(|uid| own.uids.contains(uid)))
     }
 
-    /// Whether its cluster is a copy.
+    /// Returns whether the cluster is a copy.
     pub fn is_copy(&self) -> bool {
         self.beginning.as_ref().is_some_and(|beginning| beginning.is_copy)
     }
 
-    /// Whether clients have to wait yet.
+    /// Returns whether a restore is in progress, so that clients must wait.
     pub fn is_restoring(&self) -> bool {
         self.beginning.as_ref().is_some_and(|beginning| !beginning.done)
     }
 
-    /// Refuses a prefix that has something where a cluster writes: a copy would delete that at its end.
+    /// Rejects a prefix that already has objects in the folders that a cluster uses, because deleting the
+    /// copy would delete them.
     ///
     /// # Errors
     /// See [`BucketError`].
     pub async fn check_unused(bucket: &Bucket) -> Result<(), BucketError> {
         let folders = bucket.folders("").await?;
         for folder in FOLDERS {
-            // Where folders are real, those of a deleted copy may have stayed without objects.
+            // On a file system, a deleted copy may have left empty directories.
             if folders.iter().any(|there| there == folder) && !bucket.list(folder).await?.is_empty() {
                 return Err(BucketError::Denied(format!(
-                    "{}/{folder} is there already: a copy needs a prefix that nothing else uses",
+                    "{}/{folder} already exists: a copy needs a prefix that nothing else uses",
                     bucket.location()
                 )));
             }
@@ -159,18 +165,20 @@ impl Claim {
     }
 }
 
-/// Deletes what a copy wrote below its prefix, and answers how many objects that were. `own`: the claim as a broker of the
-/// copy knows it; another broker of it may have deleted the one in the bucket already.
+/// Deletes the objects that a copy wrote below its prefix, and returns their number.
+///
+/// `own` is the claim as a broker of the copy knows it. Another broker may already have deleted the claim in
+/// the bucket.
 ///
 /// # Errors
-/// See [`BucketError`]; denied where the prefix is not that copy's.
+/// See [`BucketError`]. [`BucketError::Denied`] if the prefix does not belong to that copy.
 pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, BucketError> {
     let (there, url) = (Claim::read(bucket).await?.map(|(claim, _)| claim), bucket.location());
     match there.as_ref().or(own) {
         None => return Err(BucketError::Denied(format!("no cluster has written to {url}"))),
         Some(claim) if !claim.is_copy() || own.is_some_and(|own| !claim.belongs_to(own)) => {
-            let which = if own.is_some() { "another cluster" } else { "a cluster that is no copy" };
-            return Err(BucketError::Denied(format!("{url} belongs to {which}: nothing is deleted")));
+            let which = if own.is_some() { "another cluster" } else { "a cluster that is not a copy" };
+            return Err(BucketError::Denied(format!("{url} belongs to {which}: nothing was deleted")));
         }
         Some(_) => {}
     }
@@ -179,7 +187,7 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         let names: Vec<String> = bucket.list(folder).await?.into_iter().map(|entry| entry.name).collect();
         if let Some(name) = names.iter().find(|name| name.ends_with(NAME)) {
             return Err(BucketError::Denied(format!(
-                "another cluster writes within the copy, at {url}/{name}"
+                "another cluster's prefix is nested inside the copy's, at {url}/{name}"
             )));
         }
         count += names.len();
@@ -187,6 +195,6 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         deletions.buffer_unordered(DELETIONS_AT_A_TIME).try_collect::<()>().await?;
     }
     bucket.delete(OWNER_OBJECT).await?;
-    // Last, so that a deletion that was cut short can be repeated.
+    // The claim is deleted last, so that an interrupted deletion can be retried.
     bucket.delete(NAME).await.map(|()| count)
 }

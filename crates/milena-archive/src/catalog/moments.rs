@@ -1,4 +1,4 @@
-//! Catalogs in the bucket: one object a moment, named by its time.
+//! Stores catalogs in the bucket: one object per restore point, named by its time.
 
 use std::collections::BTreeSet;
 
@@ -10,36 +10,36 @@ use super::Catalog;
 use crate::bucket::{Bucket, BucketError};
 
 pub(super) const FOLDER: &str = "catalog";
-/// Sorts as times do, and has no colon, which some file systems refuse.
+/// The object name format. It sorts by time and has no colon, which some file systems reject.
 const NAME: &str = "catalog/%Y%m%dT%H%M%S%.3fZ.json";
-/// A release that must not read what a later one wrote knows by this. Fields that are only added leave it as it is.
+/// Format version. A release rejects higher versions. Adding fields does not raise it.
 const FORMAT: u32 = 1;
-/// The first line is shorter, in bytes.
+/// Upper bound for the length of the summary line, in bytes.
 const MAX_SUMMARY: u64 = 1024;
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
-/// What a list shows of a moment.
+/// The summary of a restore point, for listings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Summary {
-    /// Its time, as `restoreFrom.moment` takes it.
+    /// The time, in the format that `restoreFrom.moment` accepts.
     pub moment: String,
-    /// How many topics there were.
+    /// Number of topics.
     pub topics: usize,
-    /// Those of them whose records go to the bucket.
+    /// Number of tiered topics.
     pub tiered_topics: usize,
-    /// Partitions of all topics.
+    /// Total number of partitions.
     pub partitions: i64,
-    /// Groups with offsets.
+    /// Number of groups with committed offsets.
     pub groups: usize,
-    /// Users with rights or quotas.
+    /// Number of users with ACLs or quotas.
     pub users: usize,
     /// See [`Catalog::sequence`].
     pub sequence: Option<u64>,
     format: u32,
 }
 
-/// A time in UTC, to the millisecond.
+/// Formats a time in UTC with millisecond precision.
 pub fn show_time(time_ms: i64) -> String {
     format!("{:.3}", Timestamp::from_millisecond(time_ms).unwrap_or_default())
 }
@@ -56,12 +56,12 @@ pub(super) fn time_of(name: &str) -> Option<i64> {
 fn parse_line<T: DeserializeOwned>(bytes: &[u8], line: usize, time_ms: i64) -> Result<T, BucketError> {
     let line = bytes.split(|byte| *byte == b'\n').nth(line).unwrap_or_default();
     serde_json::from_slice(line).map_err(|error| {
-        BucketError::Denied(format!("{} is damaged ({error}): choose another moment", name_of(time_ms)))
+        BucketError::Denied(format!("{} is damaged ({error}): choose another restore point", name_of(time_ms)))
     })
 }
 
 impl Catalog {
-    /// Adds a moment to the bucket.
+    /// Writes the catalog to the bucket as the restore point for `time_ms`.
     ///
     /// # Errors
     /// See [`BucketError`].
@@ -82,15 +82,15 @@ impl Catalog {
         bucket.put(&name_of(time_ms), Bytes::from(format!("{first}\n{second}\n"))).await.map(drop)
     }
 
-    /// The moment of exactly that time.
+    /// Reads the restore point with exactly this time.
     ///
     /// # Errors
-    /// See [`BucketError`]; denied where it is damaged, or of a later format.
+    /// See [`BucketError`]. [`BucketError::Denied`] if it is damaged or has a later format.
     pub async fn read(bucket: &Bucket, time_ms: i64) -> Result<Catalog, BucketError> {
         let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
         if parse_line::<Summary>(&bytes, 0, time_ms)?.format > FORMAT {
             return Err(BucketError::Denied(format!(
-                "a later release wrote {}: use that one",
+                "a later release wrote {}: restore with that release",
                 name_of(time_ms)
             )));
         }
@@ -98,7 +98,7 @@ impl Catalog {
     }
 }
 
-/// Reads no more of a moment than a list shows.
+/// Reads only the summary of a restore point.
 ///
 /// # Errors
 /// See [`BucketError`].
@@ -113,7 +113,7 @@ pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Optio
     Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
 }
 
-/// The times of all moments, the oldest first.
+/// Returns the times of all restore points, oldest first.
 ///
 /// # Errors
 /// See [`BucketError`].
@@ -121,24 +121,24 @@ pub async fn list_moments(bucket: &Bucket) -> Result<Vec<i64>, BucketError> {
     Ok(bucket.list(FOLDER).await?.iter().filter_map(|entry| time_of(&entry.name)).collect())
 }
 
-/// The time of the last moment that is not after `until_ms`.
+/// Returns the time of the last restore point at or before `until_ms`.
 ///
 /// # Errors
-/// See [`BucketError`]; denied where there is none.
+/// See [`BucketError`]. [`BucketError::Denied`] if there is none.
 pub async fn find_moment(bucket: &Bucket, until_ms: Option<i64>) -> Result<i64, BucketError> {
     let (all, url) = (list_moments(bucket).await?, bucket.location());
     let found = all.iter().rfind(|time_ms| until_ms.is_none_or(|until_ms| **time_ms <= until_ms));
     found.copied().ok_or_else(|| {
         BucketError::Denied(match all.first() {
-            Some(first) => format!("the first moment in {url} is {}: choose a later one", show_time(*first)),
+            Some(first) => format!("the first restore point in {url} is {}: choose a later one", show_time(*first)),
             None => format!(
-                "no cluster has written a moment to {url}: name that cluster's own URL, with its prefix"
+                "no cluster has written a restore point to {url}: use the source cluster's object storage URL, including its prefix"
             ),
         })
     })
 }
 
-/// Deletes moments that are not to be kept.
+/// Deletes expired restore points.
 ///
 /// # Errors
 /// See [`BucketError`].

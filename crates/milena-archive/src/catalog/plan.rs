@@ -1,4 +1,5 @@
-//! What of a catalog a new cluster takes, which may be smaller and has settings of its own. Pure.
+//! Selects the parts of a catalog that apply to a new cluster, which may be smaller and has its own
+//! configuration. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +9,15 @@ use milena_crds::settings::{
 
 use super::{Borrowed, Catalog, CatalogTopic};
 
-/// Topic settings by which records go. A restored topic has the values that it had, whatever the new cluster's defaults are.
+/// Topic configs that control deletion. A restored topic keeps their effective values, whatever the new
+/// cluster's defaults are.
 const DELETE_RECORDS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
-/// Parts of the names of settings that count brokers.
+/// Name fragments of configs whose values cannot exceed the number of brokers.
 const COUNT_BROKERS: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
-/// Parts of the names of settings that belong to the brokers or the network of the other cluster.
+/// Name fragments of configs that are specific to the origin's brokers or network, and are not restored.
 const STAY_THERE: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
 
-/// Whether a name is meant by a pattern, in which `*` stands for anything.
+/// Returns whether a name matches a pattern in which `*` matches any text.
 pub fn matches(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
@@ -29,31 +31,31 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Chooses topics by patterns.
+/// Selects topics by name patterns.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Filter<'a> {
-    /// Empty: all.
+    /// Patterns of the topics to include. If empty, all topics are included.
     pub topics: &'a [String],
-    /// Left out although they are among those.
+    /// Patterns of the topics to exclude. They take precedence over `topics`.
     pub excluded: &'a [String],
 }
 
-/// The cluster that is made from a catalog.
+/// The cluster into which a catalog is restored.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
-    /// How many brokers it is to have.
+    /// The desired number of brokers.
     pub brokers: i32,
-    /// The broker settings that it has itself.
+    /// Its own broker config.
     pub settings: &'a Config,
-    /// Whether it takes settings for which brokers have to restart.
+    /// Whether to restore configs that require a broker restart.
     pub restarts: bool,
 }
 
 impl Catalog {
-    /// The topics that a filter chooses.
+    /// Returns the topics that a filter selects.
     ///
     /// # Errors
-    /// A pattern means no topic: that is a typing error more often than not.
+    /// A pattern matches no topic, which is usually a typo.
     pub fn choose(&self, filter: Filter<'_>) -> Result<BTreeMap<String, Borrowed>, String> {
         if let Some(idle) =
             filter.topics.iter().find(|one| !self.topics.keys().any(|name| matches(one, name)))
@@ -61,7 +63,7 @@ impl Catalog {
             let some: Vec<&str> = self.topics.keys().take(10).map(String::as_str).collect();
             let all = self.topics.len();
             return Err(format!(
-                "no topic is named {idle} at that moment; of {all} the first are: {}",
+                "no topic is named {idle} in that restore point; its {all} topics include: {}",
                 some.join(", ")
             ));
         }
@@ -79,10 +81,10 @@ impl Catalog {
         Ok(chosen.map(|(name, topic)| (name.clone(), borrow(topic))).collect())
     }
 
-    /// The broker settings that the target gets beside its own.
+    /// Returns the broker configs to add to the target's own.
     pub fn settings_for(&self, target: Target<'_>) -> Config {
         let is_own = |name: &str| target.settings.contains_key(name);
-        // log.retention.ms from there would go before log.retention.hours here.
+        // Otherwise the origin's `log.retention.ms` would override the target's `log.retention.hours`.
         let has_own_synonym = |name: &str| {
             let mut families = TOPIC_SETTINGS.iter().map(|setting| setting.synonyms);
             families
@@ -103,7 +105,7 @@ impl Catalog {
         settings
     }
 
-    /// The settings that a topic has in the target.
+    /// Returns the config that a topic gets in the target.
     pub fn topic_config_for(&self, topic: &CatalogTopic, target: Target<'_>) -> Config {
         let mut config = topic.config.clone();
         config.retain(|name, value| {
@@ -122,7 +124,7 @@ impl Catalog {
     }
 }
 
-/// Whether a setting makes sense in another cluster of so many brokers.
+/// Returns whether a config is valid for another cluster with this many brokers.
 fn suits(name: &str, value: &str, brokers: i32) -> bool {
     let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     let needs_more =

@@ -128,7 +128,7 @@ async fn of_a_copy_only_what_it_wrote_goes() {
         assert!(matches!(delete_copy(bucket, own).await, Err(BucketError::Denied(_))));
     }
     assert_eq!(delete_copy(&copy, Some(&own)).await, Ok(3));
-    assert_eq!(delete_copy(&copy, Some(&own)).await, Ok(0), "its second broker");
+    assert_eq!(delete_copy(&copy, Some(&own)).await, Ok(0), "the copy's second broker finds nothing left");
     assert_eq!(root.list("").await.unwrap().len(), 3 + 1);
     assert_eq!(production.list("").await.unwrap().len(), 3);
 }

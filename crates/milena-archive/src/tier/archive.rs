@@ -1,4 +1,5 @@
-//! What all partitions of a broker share: the bucket, the cache, the quotas, and how much goes on at a time.
+//! The state that all partitions of a broker share: the bucket, the cache, the quotas and the concurrency
+//! limits.
 
 use std::{
     ops::Range,
@@ -29,43 +30,45 @@ use crate::{
     manifest::{BORROWED_EPOCH, Manifest, Place, Segment},
 };
 
-/// Manifests that are read or written at a time: a new leader of thousands of partitions opens no more connections.
+/// Maximum number of concurrent manifest requests, which bounds the connections of a new leader of thousands
+/// of partitions.
 const MANIFESTS: usize = 32;
-/// Memory for indexes of objects, and how many are kept.
+/// Limits of the index cache: its size in bytes and its number of entries.
 const INDEXES: (u64, usize) = (4 << 20, 2048);
-/// Most chunks in the cache: each is an open file.
+/// Maximum number of cached chunks. Each is an open file.
 const MOST_CHUNKS: usize = 2048;
 
-/// What a broker spends on its bucket.
+/// The resource limits of a broker's tiered storage.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Segments that are copied at a time.
+    /// Maximum number of concurrent segment uploads.
     pub copiers: usize,
-    /// Chunks that are read at a time: all the memory that readers take, however many they are.
+    /// Maximum number of concurrent chunk reads, which bounds the memory for reads however many consumers
+    /// there are.
     pub readers: usize,
-    /// Where the files of the cache may be; the first directory that takes one.
+    /// Directories for cache files. The first one that accepts a file is used.
     pub cache_dirs: Vec<PathBuf>,
 }
 
-/// What is counted of one kind of work.
+/// Counters for one kind of operation.
 #[derive(Debug, Default)]
 pub struct Transfers {
-    /// Segments that were copied or deleted; ranges that were read.
+    /// Number of segment uploads, deletions or range reads.
     pub requests: AtomicU64,
-    /// Those that failed.
+    /// Number of failed operations.
     pub errors: AtomicU64,
-    /// Bytes of those that succeeded.
+    /// Bytes transferred by successful operations.
     pub bytes: AtomicU64,
-    /// Milliseconds that they waited for their quota.
+    /// Time spent waiting for the quota, in milliseconds.
     pub throttled_ms: AtomicU64,
 }
 
-/// What a broker counts of tiered storage.
+/// The tiered storage counters of a broker.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// To the bucket.
+    /// Uploads to the bucket.
     pub copy: Transfers,
-    /// From the bucket.
+    /// Reads from the bucket.
     pub fetch: Transfers,
     /// Deletions of objects.
     pub delete: Transfers,
@@ -93,10 +96,10 @@ pub struct Archive {
     origins: Mutex<Vec<(String, Bucket)>>,
     pub(super) manifests: Semaphore,
     pub(super) copiers: Semaphore,
-    /// Its permits, taken or not.
+    /// Total number of permits in `copiers`.
     copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
-    /// One cleaning at a time takes the memory for keys.
+    /// Allows one compaction at a time, because its key map needs much memory.
     pub(super) cleaner: Semaphore,
     pub(super) copy_quota: Quota,
     pub(super) fetch_quota: Quota,
@@ -108,11 +111,11 @@ pub struct Archive {
     pub(super) proposals: Notify,
     /// Sorted sequence numbers of the retained restore points; empty until they are known.
     pub(super) retained: Mutex<Arc<[u64]>>,
-    /// What is counted.
+    /// The transfer counters.
     pub counters: Counters,
 }
 
-/// A segment, and where it lies.
+/// A segment and its location.
 #[derive(Clone)]
 pub(super) struct Object {
     bucket: Bucket,
@@ -121,7 +124,7 @@ pub(super) struct Object {
 }
 
 impl Archive {
-    /// With an empty cache and no limit to its rates.
+    /// Creates an archive with an empty cache and no rate limits.
     pub fn new(bucket: Bucket, limits: Limits) -> Arc<Archive> {
         let permits = |count: usize| Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS));
         Arc::new(Archive {
@@ -167,19 +170,19 @@ impl Archive {
         self.proposals.notified().await;
     }
 
-    /// From now on so many bytes a second go to the bucket, and come from it for consumers.
+    /// Sets the rate limits for uploads and for consumer reads, in bytes per second.
     pub fn set_rates(&self, copy: u64, fetch: u64) {
         self.copy_quota.set_rate(copy);
         self.fetch_quota.set_rate(fetch);
     }
 
-    /// From now on so many segments are copied at a time. Those under way end first.
+    /// Sets the number of concurrent uploads. Running uploads are not interrupted.
     pub fn set_copiers(self: &Arc<Self>, count: usize) {
         let count = count.clamp(1, Semaphore::MAX_PERMITS);
         let before = std::mem::replace(&mut *self.copier_count.lock(), count);
         self.copiers.add_permits(count.saturating_sub(before));
         let too_many = before.saturating_sub(count);
-        // Those that are taken are waited for in line with the copies: under load none is ever free.
+        // Queue for the permits that are in use, because under load none is ever free.
         for _ in self.copiers.forget_permits(too_many)..too_many {
             let archive = self.clone();
             crate::threads::spawn(async move {
@@ -188,40 +191,40 @@ impl Archive {
         }
     }
 
-    /// From now on the cache takes so many bytes of the disk.
+    /// Sets the capacity of the disk cache, in bytes.
     pub fn set_cache_bytes(&self, bytes: u64) {
         self.chunks.set_capacity(bytes);
     }
 
-    /// Bytes of the disk that the cache takes.
+    /// Returns the size of the disk cache, in bytes.
     pub fn cached_bytes(&self) -> u64 {
         self.chunks.bytes()
     }
 
-    /// Gives back what was not read for a while.
+    /// Evicts cache entries that have not been read recently.
     pub fn close_idle(&self) {
         self.indexes.close_idle();
         self.chunks.close_idle();
         crate::buffers::release();
     }
 
-    /// The topics that have objects.
+    /// Returns the topics that have objects in the bucket.
     ///
     /// # Errors
-    /// The bucket refuses or does not answer.
+    /// The bucket request failed.
     pub async fn topics(&self) -> Result<Vec<Uuid>, TierError> {
         Ok(self.bucket.folders(layout::TOPICS).await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Deletes all objects of a topic whose deletion is recorded (rule 12), and answers how many there were.
+    /// Deletes all objects of a topic whose deletion is recorded (rule 12), and returns their number.
     ///
     /// # Errors
-    /// The bucket refuses or does not answer; some objects may be left.
+    /// A bucket request failed. Some objects may remain.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
         // A copy of this cluster that does not know of the deletion must not take the prefix afterwards (rule 22).
         self.bucket.confirm_owner().await?;
-        // Manifests first: none names an object that is gone.
+        // Delete the manifests first, so that none lists a missing object.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));
         for entry in &found {
             self.delete(&entry.name).await?;
@@ -235,7 +238,7 @@ impl Archive {
         Ok(deleted?)
     }
 
-    /// Notes the bucket of an origin, which need not be opened by its URL then.
+    /// Registers the bucket of an origin, so that it need not be opened by URL. Returns the URL.
     pub(super) fn add_origin(&self, bucket: &Bucket) -> String {
         let (url, mut origins) = (bucket.location().to_string(), self.origins.lock());
         if origins.iter().all(|(known, _)| *known != url) {
@@ -244,7 +247,7 @@ impl Archive {
         url
     }
 
-    /// Another cluster's bucket, for reading alone (rule 21).
+    /// Returns a read-only client for another cluster's bucket (rule 21).
     pub(super) fn bucket_at(&self, place: &Place) -> Result<Bucket, TierError> {
         if let Some((_, bucket)) = self.origins.lock().iter().find(|(url, _)| *url == place.url) {
             return Ok(bucket.clone());
@@ -258,7 +261,7 @@ impl Archive {
         Ok(bucket)
     }
 
-    /// Where a segment of the manifest of `folder` lies.
+    /// Resolves the location of a segment in the manifest of `folder`.
     pub(super) fn object(
         &self,
         folder: PartitionFolder,
@@ -292,7 +295,8 @@ impl Archive {
         Index::decode(&bytes, object.segment.bytes).map_err(|reason| object.damaged(reason))
     }
 
-    /// The producers at the end of a segment. Those of an origin are none of this cluster, which gives out the same ids.
+    /// Reads the producer snapshot at the end of a segment. An origin's is ignored, because this cluster
+    /// reuses the same producer IDs.
     pub(super) async fn read_producers(&self, object: &Object) -> Result<Bytes, TierError> {
         match object.segment.origin {
             Some(_) => Ok(Bytes::new()),
@@ -300,7 +304,7 @@ impl Archive {
         }
     }
 
-    /// The batches of a chunk, verified, as they are served.
+    /// Reads and verifies the batches of a chunk. Borrowed batches get [`BORROWED_EPOCH`].
     pub(super) async fn read_chunk(&self, object: &Object, chunk: &Chunk) -> Result<Bytes, TierError> {
         let bytes = self.read_range(object, chunk.range()).await?;
         aside(|| {
@@ -312,7 +316,7 @@ impl Archive {
         })
     }
 
-    /// Those batches of a chunk that the manifest has from this object.
+    /// Reads the batches of a chunk that are within the segment's offset range and at or above `start`.
     pub(super) async fn read_served(
         &self,
         object: &Object,
@@ -330,7 +334,7 @@ impl Object {
         TierError::Damaged { name: self.name.clone(), reason: reason.to_string() }
     }
 
-    /// The chunks of its index with records that the manifest has, from `offset` on.
+    /// Returns the chunks that are within the segment's offset range, from `offset` on.
     pub(super) fn chunks<'a>(&self, index: &'a Index, offset: i64) -> &'a [Chunk] {
         let chunks = index.chunks_from(offset.max(self.segment.start));
         let before_end = chunks.partition_point(|chunk| chunk.end < self.segment.end);

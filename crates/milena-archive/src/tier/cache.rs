@@ -1,4 +1,5 @@
-//! What was read from the bucket lately: chunks in files, from which they are sent as a log's records are, and indexes in memory.
+//! Caches recent reads from the bucket. Indexes are kept in memory, and chunks in files, from which they are
+//! sent like local records.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -18,19 +19,21 @@ use tokio::time::Instant;
 
 use super::{TierError, to_u64};
 
-/// So many are kept however small the cache is: a reader has to find what was loaded for it.
+/// Minimum number of entries however small the capacity is, so that a reader finds what was loaded for it.
 const FEWEST: usize = 4;
-/// What was loaded ahead and not read for so long is waited for by no reader.
+/// Time after which an unread prefetched entry counts as abandoned.
 const FORSAKEN: Duration = Duration::from_secs(30);
-/// What was not read for so long goes.
+/// Time after which an unused entry is evicted.
 const IDLE: Duration = Duration::from_secs(600);
-/// So many bytes stay of what was loaded for the first time and read to its end. Most old records are read once: gone within
-/// moments, they are never written to the disk, and push neither the newest records out of memory nor others out of the cache.
+/// Maximum bytes of entries that were loaded once and read to their end.
+///
+/// Most old records are read only once. If they are evicted quickly, the kernel never writes them to disk,
+/// and they displace neither recent records from the page cache nor other entries from this cache.
 const PASSED_BYTES: u64 = 64 << 20;
-/// A chunk knows where a batch begins about every so many bytes.
+/// Approximate interval between the batch positions that a chunk indexes, in bytes.
 const MARK_BYTES: usize = 16 << 10;
 
-/// Values that take a while to load, of which those stay that were used last.
+/// An LRU cache of values that are loaded asynchronously.
 pub(super) struct Slots<K, V> {
     state: Mutex<State<K, V>>,
     most: usize,
@@ -39,15 +42,16 @@ pub(super) struct Slots<K, V> {
 struct State<K, V> {
     slots: HashMap<K, Slot<V>>,
     capacity: u64,
-    /// Bytes and number of those that are loaded.
+    /// Total bytes and number of the loaded entries.
     loaded: (u64, usize),
-    /// Counts uses.
+    /// A logical clock that advances with each use.
     clock: u64,
-    /// Keys of the last values that went early. One that is loaded again is in demand, and stays.
+    /// Keys that were recently evicted after a single read. A key that is loaded again is in demand and is
+    /// not evicted early.
     gone_early: VecDeque<K>,
 }
 
-/// How far readers have come with a value.
+/// How far readers have read an entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unread,
@@ -61,11 +65,11 @@ enum Slot<V> {
     Failed(TierError),
 }
 
-/// What the cache has of a key.
+/// The result of a cache lookup.
 pub(super) enum Found<V> {
-    /// The value, and whether this is the first time that it is asked for.
+    /// The value, and whether this is its first lookup.
     Here(Arc<V>, bool),
-    /// The caller has to load it, and to [`Slots::put`] or [`Slots::remove`] it.
+    /// The caller must load the value, and then call [`Slots::put`] or [`Slots::remove`].
     ToLoad,
     Loading,
     Failed(TierError),
@@ -86,7 +90,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         self.state.lock().loaded.0
     }
 
-    /// Looks for a value of so many bytes that a reader needs now.
+    /// Looks up a value of size `bytes` that a reader needs now.
     pub(super) fn find(&self, key: K, bytes: u64) -> Found<V> {
         let state = &mut *self.state.lock();
         state.clock += 1;
@@ -104,15 +108,16 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
     }
 
-    /// A reader has come to the end of this value.
+    /// Records that a reader has reached the end of this value.
     pub(super) fn note_passed(&self, key: K) {
         if let Some(Slot::Loaded { progress, .. }) = self.state.lock().slots.get_mut(&key) {
             *progress = Progress::Passed;
         }
     }
 
-    /// Whether the caller is to load a value that a reader will need. Not where `most_loading` are on their way, or half of the
-    /// cache waits for its readers: many readers would push out what was loaded for each other.
+    /// Returns whether the caller should prefetch a value. It should not if `most_loading` loads are in
+    /// flight or half of the cache is unread, because readers would then evict each other's prefetched
+    /// entries.
     pub(super) fn load_ahead(&self, key: K, bytes: u64, most_loading: usize) -> bool {
         let mut state = self.state.lock();
         if state.slots.contains_key(&key) || state.slots.len() - state.loaded.1 >= most_loading {
@@ -131,9 +136,9 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         has_room
     }
 
-    /// Keeps a value, and lets go of those that were used longest ago.
+    /// Inserts a value, and evicts the least recently used entries as needed.
     pub(super) fn put(&self, key: K, value: V, bytes: u64) {
-        // Dropped without the lock: closing a file frees its pages.
+        // Evicted entries are dropped after the lock is released, because closing a file frees its pages.
         let mut gone = Vec::new();
         let mut state = self.state.lock();
         gone.push(state.take(&key));
@@ -160,7 +165,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         state.loaded = (state.loaded.0 + bytes, state.loaded.1 + 1);
     }
 
-    /// Readers are told this until the key is removed.
+    /// Stores an error, which readers get until the key is removed.
     pub(super) fn put_failure(&self, key: K, error: TierError) {
         let mut state = self.state.lock();
         state.take(&key);
@@ -175,7 +180,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         self.close_unused_for(IDLE);
     }
 
-    /// Lets go of what was not used for so long.
+    /// Evicts the entries that have not been used for `time`.
     pub(super) fn close_unused_for(&self, time: Duration) {
         let (now, mut state) = (Instant::now(), self.state.lock());
         let is_idle = |slot: &Slot<V>| matches!(slot, Slot::Loaded { used, .. } if now - used.1 >= time);
@@ -190,7 +195,7 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
 }
 
 impl<K: Copy + Eq + Hash, V> State<K, V> {
-    /// Of the values that readers have passed and that are not in demand, the one used longest ago, if they are too many.
+    /// Returns the least recently used read-once entry if such entries exceed `PASSED_BYTES`.
     fn passed_too_long_ago(&self) -> Option<K> {
         let passed = self.slots.iter().filter_map(|(key, slot)| match slot {
             Slot::Loaded { bytes, used, progress: Progress::Passed, is_in_demand: false, .. } => {
@@ -211,18 +216,18 @@ impl<K: Copy + Eq + Hash, V> State<K, V> {
     }
 }
 
-/// Verified batches in a file without a name, of which nothing is left after any end of the process.
+/// Verified batches in an unlinked file, which disappears however the process ends.
 pub(super) struct CachedChunk {
     pub(super) file: Arc<File>,
     runs: Vec<Run>,
 }
 
-/// One batch, or neighbours of few bytes together.
+/// One batch, or several small adjacent batches.
 #[derive(Clone, Copy)]
 struct Run {
     position: usize,
     bytes: usize,
-    /// The offset behind the last batch.
+    /// The offset after the last batch.
     end: i64,
     is_one_batch: bool,
 }
@@ -230,12 +235,12 @@ struct Run {
 /// Batches within a [`CachedChunk`].
 pub(super) struct Span {
     pub(super) bytes: Range<usize>,
-    /// The offset behind the last one.
+    /// The offset after the last batch.
     pub(super) end: i64,
 }
 
 impl CachedChunk {
-    /// Writes whole batches to the first of the directories that takes them.
+    /// Writes whole batches to the first directory that accepts them.
     pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
         let mut written = Err(io::Error::other("there is no data directory"));
         for dir in dirs {
@@ -257,8 +262,11 @@ impl CachedChunk {
         Ok(CachedChunk { file: Arc::new(written?), runs })
     }
 
-    /// Whole batches from the one that holds `offsets.start` on, all below `offsets.end`, in at most `max_bytes`; with
-    /// `whole_batch` the first one whatever its size. The span is empty where that is too large, none where there is no batch.
+    /// Locates whole batches within `offsets` and `max_bytes`, starting with the one that contains
+    /// `offsets.start`.
+    ///
+    /// With `whole_batch`, the first batch may exceed `max_bytes`. Without it, the span is empty if the first
+    /// batch is too large. Returns `None` if there is no batch.
     pub(super) fn locate(
         &self,
         offsets: Range<i64>,
@@ -280,7 +288,7 @@ impl CachedChunk {
         }))
     }
 
-    /// Each batch of the run of that number.
+    /// Returns the individual batches of the run at index `number`.
     fn batches_of(&self, number: usize) -> io::Result<Vec<Run>> {
         let Some(run) = self.runs.get(number) else { return Ok(Vec::new()) };
         if run.is_one_batch {
@@ -313,7 +321,7 @@ mod tests {
 
     const BYTES: u64 = PASSED_BYTES / 4;
 
-    /// Reads these values to their ends, and answers how many had to be loaded.
+    /// Reads these values to their ends, and returns how many had to be loaded.
     fn read_through(slots: &Slots<u32, ()>, keys: Range<u32>) -> usize {
         let mut loads = 0;
         for key in keys {
@@ -336,6 +344,6 @@ mod tests {
         assert_eq!(read_through(&slots, 0..10), 10);
         assert_eq!(read_through(&slots, 100..200), 100);
         assert_eq!(read_through(&slots, 0..10), 0, "a long read has pushed nothing out");
-        assert!(matches!(slots.find(1000, BYTES), Found::Here(_, true)), "it waits for its reader");
+        assert!(matches!(slots.find(1000, BYTES), Found::Here(_, true)), "an unread entry is kept");
     }
 }

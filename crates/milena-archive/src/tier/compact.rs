@@ -1,5 +1,7 @@
-//! Compaction in the bucket, by the leader: objects are read a chunk at a time, and what stays goes into new ones. It takes no room
-//! on disk. Logs on disk are compacted, too, but keep their tombstones: the values that those delete may be in the bucket.
+//! Compaction in the bucket. The leader reads objects chunk by chunk and uploads the retained records as new
+//! objects, without using disk space.
+//!
+//! Local logs are compacted too, but keep their tombstones, because the deleted values may be in the bucket.
 
 use milena_storage::Compaction;
 use tokio::sync::SemaphorePermit;
@@ -8,11 +10,11 @@ use tracing::{error, info};
 use super::{ArchivedLog, Keeper, Policy, TierError, aside, keeper::delete_at_ms, plan, upload::Writer};
 use crate::manifest::{Manifest, Segment};
 
-/// After a failure that is not the bucket's, no cleaning begins for so long.
+/// Delay before the next compaction after a failure other than a bucket error, in milliseconds.
 const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
 
 impl Keeper {
-    /// Compacts, or merges small segments, where that is due; answers whether there may be more to do.
+    /// Compacts, or merges small segments, if that is due. Returns whether there may be more to do.
     pub(super) async fn rewrite(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let may_tier = policy.tier.copies() && self.local.remote().allows_tiering(self.leader_epoch);
         if !may_tier || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
@@ -24,8 +26,8 @@ impl Keeper {
         };
         if let Err(error @ (TierError::Damaged { .. } | TierError::Missing(_) | TierError::Local(_))) = &done
         {
-            // Segments are still copied.
-            error!(partition = %self.log.folder, %error, "not compacted in the bucket; tried again in ten minutes");
+            // The error is not propagated, so that uploads continue.
+            error!(partition = %self.log.folder, %error, "failed to compact tiered segments; retrying in 10 minutes");
             self.clean_at_ms = policy.now_ms.saturating_add(PAUSE_AFTER_FAILURE_MS);
             return Ok(false);
         }
@@ -68,13 +70,14 @@ impl Keeper {
         self.learn(&mut compaction, manifest, sources).await?;
         let end = compaction.end();
         if end == first_dirty {
-            let reason = "log.cleaner.dedupe.buffer.size has no room for the keys of one batch";
+            let reason = "log.cleaner.dedupe.buffer.size is too small for the keys of one batch";
             return Err(TierError::Local(reason.to_owned()));
         }
         let sources =
             sources.get(..sources.partition_point(|segment| segment.start < end)).unwrap_or_default();
         let groups = plan::group_to_clean(sources, policy.log.segment_bytes.into());
-        // The oldest first, each in its place before the next: no tombstone goes before what it deletes.
+        // Replace the groups one by one, oldest first, so that no tombstone is removed before the value that
+        // it deletes.
         for (number, group) in groups.iter().enumerate() {
             let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
             self.change(|next| {
@@ -88,7 +91,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// The first pass: the newest offset of each key, as far as there is room for keys.
+    /// Runs the first pass, which finds the newest offset of each key until the key map is full.
     async fn learn(
         &self,
         compaction: &mut Compaction,
@@ -113,7 +116,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// One object with these, or with what a cleaning leaves of them. None where nothing would change; an upload begins with the first change.
+    /// Rewrites a group of segments as one object, and compacts it if `compaction` is given. Returns `None`
+    /// if nothing would change. The upload starts only at the first change.
     pub(super) async fn rewrite_group(
         &self,
         mut compaction: Option<&mut Compaction>,
@@ -126,7 +130,7 @@ impl Keeper {
         let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
-            // A cleaning leaves no aborted record.
+            // Compaction removes all aborted records.
             if compaction.is_none() {
                 aborted.extend_from_slice(&index.aborted);
             }
@@ -168,7 +172,8 @@ impl Keeper {
     }
 }
 
-/// One partition of a broker is rewritten at a time. None where other work comes first: segments are copied meanwhile.
+/// Waits for the broker's single rewrite permit. Returns `None` if other work arrives first, so that uploads
+/// are not delayed.
 async fn turn_to_rewrite(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
     tokio::select! {
         biased;

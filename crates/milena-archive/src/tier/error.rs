@@ -1,4 +1,4 @@
-//! Why work with a partition's objects has stopped.
+//! The errors of tiered storage.
 
 use milena_storage::StorageError;
 
@@ -7,16 +7,16 @@ use crate::bucket::BucketError;
 /// Why records cannot be copied to the bucket or read from it.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TierError {
-    /// The bucket refused, or did not answer.
+    /// A bucket request failed.
     #[error(transparent)]
     Bucket(#[from] BucketError),
     /// A leader of a higher epoch has written the manifest (rule 16).
     #[error("the manifest belongs to leader epoch {0}, which is higher than this broker's")]
     Fenced(i32),
-    /// The leadership, the log or the manifest has changed under the work: it begins anew.
-    #[error("the partition has changed meanwhile")]
+    /// The leadership, the log or the manifest changed during the operation, which must be retried.
+    #[error("the partition changed during the operation")]
     Changed,
-    /// An object that the manifest names is not there.
+    /// An object that the manifest lists does not exist.
     #[error(
         "object {0} is missing from the bucket; only brokers may delete there, so look for a lifecycle rule"
     )]
@@ -37,15 +37,15 @@ pub enum TierError {
         /// First offset on disk.
         local_start: i64,
     },
-    /// An object is not what was written.
+    /// An object is corrupt.
     #[error("object {name} is damaged: {reason}")]
     Damaged {
-        /// Its name.
+        /// The object's name.
         name: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// Something on this broker has failed.
+    /// A local operation failed.
     #[error("{0}")]
     Local(String),
 }

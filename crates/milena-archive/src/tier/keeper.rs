@@ -1,8 +1,9 @@
-//! What the leader of a partition does with the bucket, in rounds. It is the only writer of the manifest.
+//! The leader's work on a partition's objects, which runs in rounds. The keeper is the only writer of the
+//! manifest.
 //!
-//! Every change is a compare-and-swap on the version that the keeper holds. After one that failed, however, it holds none: it reads
-//! the manifest anew, and forgets what it had uploaded. So an object that is named neither before nor by a change never will be,
-//! which makes it safe to retire leftovers by a change (rule 19).
+//! Every change is a compare-and-swap on the version that the keeper holds. After any failed change, the
+//! keeper rereads the manifest and forgets its uploads. An object that is listed neither before nor by a
+//! change can therefore never be listed later, so a change can safely retire orphaned objects (rule 19).
 
 use std::{
     pin::pin,
@@ -24,28 +25,29 @@ use crate::{
     manifest::{Manifest, Place, Segment},
 };
 
-/// Objects whose records had to give way to others stay so long, for a person to look at.
+/// Time for which objects with diverging records are kept for inspection, in milliseconds.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
-/// Most objects that one round deletes: segments wait meanwhile.
+/// Maximum number of objects deleted per round, because uploads wait meanwhile.
 const DELETES: usize = 256;
 /// Number of consecutive lost races for the manifest that count as a failure. A leader change explains only one or two.
 const MAX_LOST_RACES: u32 = 5;
 
-/// The replica whose log is kept.
+/// The local replica that a [`Keeper`] works on.
 pub trait LocalLog: Send + Sync {
-    /// Reads of its log.
+    /// Returns a reader for its log.
     fn reader(&self) -> Arc<LogReader>;
-    /// Whether it leads in that epoch.
+    /// Returns whether it leads in that epoch.
     fn leads_in(&self, leader_epoch: i32) -> bool;
-    /// Everything below is committed, and part of no open transaction.
+    /// Returns the last stable offset: all records below it are committed and outside open transactions.
     fn stable_end(&self) -> i64;
-    /// The producers at that offset, as in a `.snapshot` file.
+    /// Returns the producer state at that offset, in the format of a `.snapshot` file.
     fn producers_at(&self, offset: i64) -> Vec<u8>;
-    /// Lets the records below `offset` go from the disks of all replicas, if it leads in that epoch.
+    /// Deletes the records below `offset` from the disks of all replicas, if it leads in that epoch.
     fn drop_below(&self, leader_epoch: i32, offset: i64);
-    /// Begins anew at `offset`, if it leads in that epoch and its log still ends at `log_end`; answers whether it did.
+    /// Restarts the log at `offset` if it leads in that epoch and still ends at `log_end`. Returns whether it
+    /// did.
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
-    /// Its log goes on from what the bucket has: it may take records.
+    /// Signals that the log continues from the bucket's records, so that it may accept appends.
     fn note_start_known(&self, leader_epoch: i32);
     /// Returns whether the log is empty and waits to learn where it starts.
     fn is_held(&self) -> bool {
@@ -64,34 +66,34 @@ pub trait LocalLog: Send + Sync {
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
 
-/// Keeps one partition's objects, for one leader epoch.
+/// Manages one partition's objects during one leader epoch.
 pub struct Keeper {
     pub(super) log: Arc<ArchivedLog>,
     pub(super) local: Arc<dyn LocalLog>,
     pub(super) leader_epoch: i32,
     held: Option<Held>,
-    /// When leftovers are looked for next.
+    /// Time of the next search for orphaned objects.
     pub(super) sweep_at_ms: i64,
     has_swept: bool,
     /// Number of manifest writes that lost a race since the last one that succeeded.
     lost_races: u32,
-    /// No objects are rewritten before.
+    /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
     /// An origin's objects at or above this offset are copied, or failed to be.
     pub(super) borrowed_below: i64,
 }
 
-/// The manifest as it is known to be in the bucket.
+/// The last known manifest in the bucket.
 struct Held {
     manifest: Arc<Manifest>,
-    /// None where the bucket has no manifest.
+    /// The object version; `None` if the bucket has no manifest.
     version: Option<Version>,
-    /// Of the log when the two were compared.
+    /// The log's truncation count when it was compared with the manifest.
     truncations: u64,
 }
 
 impl Keeper {
-    /// Of a replica that leads in that epoch.
+    /// Creates the keeper for a replica that leads in `leader_epoch`.
     pub fn new(log: Arc<ArchivedLog>, local: Arc<dyn LocalLog>, leader_epoch: i32) -> Keeper {
         Keeper {
             log,
@@ -106,16 +108,17 @@ impl Keeper {
         }
     }
 
-    /// Does what is due, with one segment to copy at most, and answers whether there may be more. It may be dropped at any moment.
+    /// Does the work that is due, with at most one segment upload, and returns whether there may be more.
+    /// Cancel safe.
     ///
     /// # Errors
-    /// Why the round has ended early. Nothing is lost by that.
+    /// The reason why the round ended early. No data is lost.
     pub async fn run_round(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let done = self.work(policy).await;
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
         self.log.note_trouble(done.as_ref().err().filter(is_trouble));
         if done.is_err() {
-            // An upload may be left over.
+            // An upload may have been orphaned.
             self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));
         }
         done
@@ -177,7 +180,7 @@ impl Keeper {
             if next.segments != found.segments {
                 error!(
                     partition = %self.log.folder, offset, bucket_end = found.end(),
-                    "LOSS: this leader has other records than the bucket; those of the bucket are set aside for a week"
+                    "LOSS: the leader's log diverges from the bucket; the bucket's records are set aside for a week"
                 );
             }
         }
@@ -191,7 +194,8 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // Only the first manifests tell the objects of a lost one from leftovers.
+            // Sweep now: only the first manifests can distinguish the objects of a lost manifest from
+            // orphans.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -202,7 +206,7 @@ impl Keeper {
             };
         let manifest = Arc::new(found);
         if lineage == Lineage::Same && next == *manifest {
-            // A bucket that takes no writes still serves.
+            // Serve reads even if the bucket rejects writes.
             self.log.show(self.leader_epoch, manifest.clone());
         }
         self.held = Some(Held { manifest, version, truncations });
@@ -217,7 +221,7 @@ impl Keeper {
             if !aside(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
                 return Err(TierError::Changed);
             }
-            info!(partition = %self.log.folder, from = log.end, to = manifest.end(), "the log goes on where the bucket ends");
+            info!(partition = %self.log.folder, from = log.end, to = manifest.end(), "the local log is shorter than the manifest; continuing from the manifest's end");
             self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
             self.change(|next| next.takeover = takeover.or(next.takeover)).await?;
         }
@@ -310,9 +314,10 @@ impl Keeper {
         Ok((Manifest::empty(reader.log_start_offset()), None))
     }
 
-    /// Replaces the manifest that is held.
+    /// Replaces the held manifest with a compare-and-swap.
     async fn publish(&mut self, mut next: Manifest) -> Result<(), TierError> {
-        // Taken until the bucket has said yes: the answer may be lost, or never be waited for.
+        // Hold no manifest until the write is confirmed, because the response may be lost or the future
+        // canceled.
         let held = self.held.take().ok_or(TierError::Changed)?;
         if !self.local.leads_in(self.leader_epoch) || self.local.reader().truncations() != held.truncations {
             return Err(TierError::Changed);
@@ -346,7 +351,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Changes the manifest, and shows it to readers.
+    /// Changes the manifest and publishes it to readers.
     pub(super) async fn change(&mut self, change: impl FnOnce(&mut Manifest)) -> Result<(), TierError> {
         let before = self.manifest()?;
         let mut next = Manifest::clone(&before);
@@ -378,7 +383,7 @@ impl Keeper {
         // A new leader may not know yet that all expired records are committed.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
-            // Nothing is there, and nothing will come.
+            // The bucket has no records, and none will be uploaded.
         } else if start > manifest.start {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
@@ -390,7 +395,7 @@ impl Keeper {
             })
             .await?;
         } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
-            // An earlier leader may still be about to write the first manifest, with what was deleted.
+            // Fence an earlier leader that may be about to write the first manifest with the deleted records.
             self.publish(Manifest::clone(&manifest)).await?;
             self.log.show(self.leader_epoch, self.manifest()?);
         }
@@ -401,7 +406,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Lets disks go of what the manifest names and the topic no longer wants there (rule 18).
+    /// Deletes the local records that the manifest lists and that exceed local retention (rule 18).
     fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() || self.log.waits_for_mark() {
@@ -453,7 +458,7 @@ impl Keeper {
             tokio::select! {
                 biased;
                 uploaded = &mut upload => break uploaded,
-                // A client that deletes records does not wait for an upload.
+                // DeleteRecords must not wait for an upload.
                 () = log.until_work() => self.expire(policy).await?,
             }
         };
@@ -510,8 +515,8 @@ impl Keeper {
         self.log.archive.proposals.notify_one();
     }
 
-    /// Retires objects that crashes and lost races have left: at first, once more when uploads of earlier leaders have ended, and
-    /// then daily.
+    /// Retires objects orphaned by crashes and lost races. Runs at the start, again after the uploads of
+    /// earlier leaders have ended, and then daily.
     async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
         let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
         if policy.now_ms < self.sweep_at_ms || !has_manifest {
@@ -525,18 +530,18 @@ impl Keeper {
         let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // What lies below the first manifests was named by one that is lost.
+        // Objects below the start of the first manifests belonged to a lost manifest.
         let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
             .map(|id| (id, if id.first_offset < lost_below { aside_ms } else { delete_at_ms(policy) }))
             .collect();
         if left.iter().any(|(id, _)| id.first_offset < lost_below) {
-            error!(partition = %folder, start = lost_below, "no manifest names the objects below the start; they go in a week");
+            error!(partition = %folder, start = lost_below, "found objects below the log start that no manifest lists; deleting them in a week");
         }
         self.change(|next| next.retired.extend(&left)).await?;
         if !left.is_empty() {
-            info!(partition = %folder, objects = left.len(), "leftovers in the bucket go");
+            info!(partition = %folder, objects = left.len(), "scheduled orphaned objects for deletion");
         }
         let pause_ms =
             if std::mem::replace(&mut self.has_swept, true) { DAY_MS } else { policy.delete_delay_ms };
@@ -544,7 +549,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes objects whose time has come, and answers whether there were any.
+    /// Deletes the retired objects that are due, and returns whether there were any.
     async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
         let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
@@ -562,7 +567,7 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Where a reader has missed a borrowed segment, takes what its owner has of those offsets now.
+    /// Reloads the borrowed segments from their origins if a reader found one missing.
     async fn follow_origins(&mut self) -> Result<(), TierError> {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());
@@ -579,7 +584,7 @@ impl Keeper {
     }
 }
 
-/// From when on an object that is retired now may be deleted.
+/// Returns the earliest deletion time of an object that is retired now.
 pub(super) fn delete_at_ms(policy: &Policy) -> i64 {
     policy.now_ms.saturating_add(policy.delete_delay_ms)
 }

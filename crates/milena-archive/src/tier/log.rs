@@ -1,4 +1,4 @@
-//! What one replica knows of its partition's objects: shared by the [`Keeper`](super::Keeper) and readers.
+//! One replica's view of its partition's objects, shared by the [`Keeper`](super::Keeper) and readers.
 
 use std::sync::{
     Arc, OnceLock,
@@ -13,14 +13,15 @@ use uuid::Uuid;
 use super::{Archive, TierError, pins::Pins};
 use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
 
-/// The partition of another cluster that one here begins with.
+/// The topic in another cluster whose records a partition starts with.
 #[derive(Clone)]
 pub struct Origin {
     /// That cluster's bucket and prefix.
     pub bucket: Bucket,
-    /// The topic's id there.
+    /// The topic ID in that cluster.
     pub topic_id: Uuid,
-    /// What it had at this time is taken, ms; none: all that it has.
+    /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
+    /// records.
     pub moment_ms: Option<i64>,
     /// Sequence number of the consistent cut to take instead, if there is one.
     pub sequence: Option<u64>,
@@ -33,9 +34,9 @@ pub struct ArchivedLog {
     pub(super) origin: OnceLock<Box<Origin>>,
     /// The newest manifest, and the leader epoch in which this broker has read or written it.
     shown: RwLock<Option<(i32, Arc<Manifest>)>>,
-    /// Clients have deleted the records below, which the manifest may not say yet.
+    /// The log start offset requested by DeleteRecords, which the manifest may not have yet.
     wanted_start: AtomicI64,
-    /// A reader has missed an object of an origin.
+    /// Whether a reader found an origin's object missing.
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
     pub(super) pins: Pins,
@@ -44,7 +45,7 @@ pub struct ArchivedLog {
 }
 
 impl ArchivedLog {
-    /// Knows nothing yet.
+    /// Creates a log whose manifest has not been read yet.
     pub fn new(archive: Arc<Archive>, folder: PartitionFolder) -> Arc<ArchivedLog> {
         Arc::new(ArchivedLog {
             archive,
@@ -60,17 +61,18 @@ impl ArchivedLog {
         })
     }
 
-    /// Whether the partition begins with records of another cluster.
+    /// Returns whether the partition starts with the records of another cluster.
     pub fn has_origin(&self) -> bool {
         self.origin.get().is_some()
     }
 
-    /// The partition begins with those records, unless it has a manifest already. The first origin stays.
+    /// Makes the partition start with the origin's records, unless it already has a manifest. Later calls do
+    /// nothing.
     pub fn set_origin(&self, origin: Origin) {
         let _ = self.origin.set(Box::new(origin));
     }
 
-    /// Calls `listener` when a reader that waits may find more. The first one stays.
+    /// Sets the callback that wakes waiting readers when more data may be available. Later calls do nothing.
     pub fn on_news(&self, listener: impl Fn() + Send + Sync + 'static) {
         let _ = self.listener.set(Box::new(listener));
     }
@@ -81,7 +83,7 @@ impl ArchivedLog {
         }
     }
 
-    /// The newest manifest that this broker has seen as leader, and in which leader epoch.
+    /// Returns the newest manifest that this broker has seen as leader, with its leader epoch at the time.
     pub fn manifest(&self) -> Option<(i32, Arc<Manifest>)> {
         self.shown.read().clone()
     }
@@ -91,40 +93,41 @@ impl ArchivedLog {
         self.announce();
     }
 
-    /// Another broker leads: what was known here gets old.
+    /// Clears the cached state, which becomes stale once another broker leads.
     pub fn forget(&self) {
         *self.shown.write() = None;
         *self.trouble.lock() = None;
         self.wanted_start.store(0, Ordering::Release);
     }
 
-    /// Clients have deleted the records below this offset.
+    /// Returns the log start offset requested by DeleteRecords, or 0 if no request is pending.
     pub fn wanted_start(&self) -> i64 {
         self.wanted_start.load(Ordering::Acquire)
     }
 
-    /// A client deletes the records below `offset`, which the keeper removes from the manifest and then from the disks.
+    /// Requests the deletion of the records below `offset`. The keeper removes them from the manifest and
+    /// then from the disks.
     pub fn delete_records(&self, offset: i64) {
         self.wanted_start.fetch_max(offset, Ordering::AcqRel);
         self.wake_keeper();
     }
 
-    /// The manifest says that the records below `offset` are deleted.
+    /// Clears the pending deletion once the manifest starts at `offset`.
     pub(super) fn note_deleted(&self, offset: i64) {
         let _ = self.wanted_start.compare_exchange(offset, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// There may be work for the keeper.
+    /// Signals that there may be work for the keeper.
     pub fn wake_keeper(&self) {
         self.work.notify_one();
     }
 
-    /// Ends when there may be work for the keeper.
+    /// Waits until there may be work for the keeper.
     pub async fn until_work(&self) {
         self.work.notified().await;
     }
 
-    /// Why the keeper's last round failed.
+    /// Returns the error of the keeper's last round, if it failed.
     pub fn trouble(&self) -> Option<TierError> {
         self.trouble.lock().as_deref().cloned()
     }
@@ -133,11 +136,11 @@ impl ArchivedLog {
         *self.trouble.lock() = error.cloned().map(Box::new);
     }
 
-    /// A snapshot that knows the producers which wrote below `offset`; empty if the manifest has no segments, and None if
-    /// there is no manifest.
+    /// Reads a snapshot of the producers that wrote below `offset`. It is empty if the manifest has no
+    /// segments, and `None` if there is no manifest.
     ///
     /// # Errors
-    /// The bucket does not answer.
+    /// A bucket request failed.
     pub async fn read_producers_before(&self, offset: i64) -> Result<Option<Bytes>, TierError> {
         let _turn = self.archive.manifests.acquire().await;
         let Some((manifest, _)) = Manifest::read(&self.archive.bucket, self.folder).await? else {

@@ -1,8 +1,8 @@
-//! One segment as an object. Pure; all numbers are big-endian.
+//! The format of a segment object. All numbers are big-endian.
 //!
 //! ```text
 //! batches     as in a `.log` file
-//! index       count u32, of chunks:  bytes u32, offset behind the last batch i64, largest timestamp i64
+//! index       count u32, of chunks:  bytes u32, offset after the last batch i64, largest timestamp i64
 //!             count u32, of epochs:  leader epoch i32, first offset i64
 //!             count u32, of aborted transactions: producer id, first offset, marker, last stable offset, each i64
 //!             CRC-32C of the index u32
@@ -19,7 +19,7 @@ use milena_storage::AbortedTransaction;
 use super::to_u64;
 use crate::manifest::Segment;
 
-/// Batches are read from the bucket in chunks of about so many bytes; a larger batch is a chunk of its own.
+/// Approximate size of one read from the bucket, in bytes. A larger batch is a chunk of its own.
 pub const CHUNK_BYTES: usize = 4 << 20;
 const MAGIC: &[u8; 8] = b"MILENA01";
 
@@ -28,19 +28,20 @@ const MAGIC: &[u8; 8] = b"MILENA01";
 pub(super) struct Chunk {
     pub(super) position: u64,
     pub(super) bytes: u32,
-    /// The offset behind its last batch.
+    /// The offset after its last batch.
     pub(super) end: i64,
     /// The largest timestamp of its records, -1 for none.
     pub(super) newest_ms: i64,
 }
 
-/// What is known of an object without reading its batches.
+/// The index of a segment object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
     pub(super) chunks: Vec<Chunk>,
     /// Leader epochs, each with its first offset.
     pub(super) epochs: Vec<(i32, i64)>,
-    /// All that have records in the object, wherever their markers are: a read needs no other object.
+    /// All aborted transactions with records in this object, wherever their markers are, so that a read needs
+    /// no other object.
     pub(super) aborted: Vec<AbortedTransaction>,
 }
 
@@ -51,28 +52,28 @@ impl Chunk {
 }
 
 impl Index {
-    /// Bytes of all batches.
+    /// Returns the total size of all batches, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.chunks.last().map_or(0, |last| last.range().end)
     }
 
-    /// The largest timestamp, -1 for none.
+    /// Returns the largest timestamp, or -1 if there is none.
     pub(super) fn newest_ms(&self) -> i64 {
         self.chunks.iter().map(|chunk| chunk.newest_ms).max().unwrap_or(-1)
     }
 
-    /// About how much memory it takes.
+    /// Returns the approximate memory usage, in bytes.
     pub(super) fn memory(&self) -> u64 {
         to_u64(size_of_val(&*self.chunks) + size_of_val(&*self.epochs) + size_of_val(&*self.aborted))
     }
 
-    /// The chunks that end above `offset`.
+    /// Returns the chunks that end above `offset`.
     pub(super) fn chunks_from(&self, offset: i64) -> &[Chunk] {
         self.chunks.get(self.chunks.partition_point(|chunk| chunk.end <= offset)..).unwrap_or_default()
     }
 
-    /// Notes whole batches that follow the others, and answers the offset behind them. A replica that copied damage would have
-    /// the others delete their good copies, so each checksum is verified.
+    /// Appends whole batches to the index, and returns the offset after them. Verifies each checksum, because
+    /// uploading corrupt data would make the other replicas delete their intact copies.
     pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
         let (mut end, mut newest_ms) = (None, -1);
         for batch in Batches::new(batches) {
@@ -84,7 +85,7 @@ impl Index {
         let Some(end) = end else { return Ok(None) };
         let (position, bytes) = (self.bytes(), u32::try_from(batches.len()).unwrap_or(u32::MAX));
         match self.chunks.last_mut() {
-            // Compaction leaves little of some.
+            // Merge small pieces, such as those that compaction leaves.
             Some(last) if u64::from(last.bytes) + u64::from(bytes) <= to_u64(CHUNK_BYTES) => {
                 *last = Chunk {
                     bytes: last.bytes + bytes,
@@ -98,7 +99,7 @@ impl Index {
         Ok(Some(end))
     }
 
-    /// All that follows the batches, and how many bytes of it are the index.
+    /// Encodes everything that follows the batches. Also returns the size of the index within it.
     pub(super) fn encode_with(&self, producers: &[u8]) -> (Vec<u8>, u32) {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let mut out = Vec::new();
@@ -128,14 +129,14 @@ impl Index {
         (out, index_bytes)
     }
 
-    /// Reads the index of an object with so many bytes of batches.
+    /// Parses the index of an object that has `batch_bytes` of batches.
     pub(super) fn decode(bytes: &[u8], batch_bytes: u64) -> Result<Index, String> {
         let is_whole = |(content, crc): &(&[u8], &[u8; 4])| crc32c(content) == u32::from_be_bytes(**crc);
         let (content, _) =
             bytes.split_last_chunk().filter(is_whole).ok_or("its index has a wrong checksum")?;
-        let index = Index::read(content).map_err(|_| "its index is cut short")?;
+        let index = Index::read(content).map_err(|_| "its index is truncated")?;
         if index.bytes() != batch_bytes || !index.chunks.is_sorted_by_key(|chunk| chunk.end) {
-            return Err("its index is that of another segment".to_owned());
+            return Err("its index belongs to another segment".to_owned());
         }
         Ok(index)
     }
@@ -165,18 +166,18 @@ impl Index {
     }
 }
 
-/// Where the index of a segment lies.
+/// Returns the byte range of a segment's index.
 pub(super) fn index_range(segment: &Segment) -> Range<u64> {
     segment.bytes..segment.bytes.saturating_add(segment.index_bytes.into())
 }
 
-/// Where its producers lie.
+/// Returns the byte range of a segment's producer snapshot.
 pub(super) fn producers_range(segment: &Segment) -> Range<u64> {
     let start = index_range(segment).end;
     start..start.saturating_add(segment.producer_bytes.into())
 }
 
-/// Checks that what the bucket has sent are the batches of `chunk`.
+/// Verifies that the bytes read from the bucket are the batches of `chunk`.
 pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
     let mut end = i64::MIN;
     for batch in Batches::new(bytes) {
@@ -197,9 +198,9 @@ pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
     Ok(())
 }
 
-/// The batches, each as written in that leader epoch. Their checksums leave it out.
+/// Overwrites the leader epoch of each batch. Batch checksums do not cover it.
 pub(super) fn with_leader_epoch(bytes: Bytes, epoch: i32) -> Bytes {
-    // In place, unless others have these bytes, too.
+    // This modifies the buffer in place unless it is shared.
     let (mut bytes, mut position) = (BytesMut::from(bytes), 0);
     while let Some(Ok(batch)) = Batches::new(bytes.get(position..).unwrap_or_default()).next() {
         let (at, has_epoch) = (position + milena_records::LOG_OVERHEAD, !batch.header.is_message());
@@ -212,7 +213,7 @@ pub(super) fn with_leader_epoch(bytes: Bytes, epoch: i32) -> Bytes {
     bytes.freeze()
 }
 
-/// Where the batches lie that have records within `offsets`.
+/// Returns the byte range of the batches that end within `offsets`.
 pub(super) fn batches_within(bytes: &[u8], offsets: &Range<i64>) -> Range<usize> {
     let (mut within, mut position) = (0..0, 0);
     for batch in Batches::new(bytes).map_while(Result::ok) {

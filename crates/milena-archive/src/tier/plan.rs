@@ -1,4 +1,5 @@
-//! What is copied, deleted and compacted when, and what a new leader makes of the manifest that it finds. Pure.
+//! Pure decisions: when to upload, delete and compact, and how a new leader reconciles its log with the
+//! manifest.
 
 use std::ops::Range;
 
@@ -7,48 +8,52 @@ use milena_storage::{CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierCo
 use crate::manifest::{Manifest, Segment};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
-/// Fewer small segments than this are not worth merging.
+/// Minimum number of small segments that is worth merging.
 const FEWEST_TO_MERGE: usize = 8;
-/// Small segments are merged up to so many bytes.
+/// Maximum size of a merged segment, in bytes.
 const MERGED_BYTES: u64 = 64 << 20;
 
-/// The settings and the time that one round of a [`Keeper`](super::Keeper) goes by.
+/// The configuration and the current time for one round of a [`Keeper`](super::Keeper).
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// The topic's settings of retention and compaction.
+    /// The topic's retention and compaction config.
     pub log: LogConfig,
-    /// Those of tiered storage.
+    /// The topic's tiered storage config.
     pub tier: TierConfig,
-    /// Whether every broker that may lead can read the bucket: until then disks keep what they have (rule 18).
+    /// Whether every potential leader can read the bucket. Until then, no local records are deleted (rule
+    /// 18).
     pub all_read_bucket: bool,
-    /// How long an object stays after no manifest names it.
+    /// Delay between the retirement of an object and its deletion, in milliseconds.
     pub delete_delay_ms: i64,
-    /// How far back the cluster can be restored: so long each segment tells when it was copied.
+    /// Retention of restore points, in milliseconds. Segments are not merged for this long, so that they keep
+    /// their upload times.
     pub moments_ms: i64,
     /// Whether all of an origin's objects are copied to this cluster's prefix: true for a restore, false for a copy.
     pub copies_borrowed: bool,
-    /// What a cleaning may use; none where the cleaner is off.
+    /// Resource limits for compaction; `None` if the cleaner is disabled.
     pub cleaner: Option<CleanerLimits>,
-    /// The time, ms.
+    /// The current time, in milliseconds since the Unix epoch.
     pub now_ms: i64,
 }
 
 /// Sealed segments that are not in the bucket yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// How many there are.
+    /// Number of segments.
     pub segments: u64,
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: u64,
-    /// For how long the oldest one has waited, ms; 0 where the topic asks that it waits.
+    /// Time for which the oldest segment has been due, in milliseconds; 0 while the topic's copy lag delays
+    /// it.
     pub waited_ms: i64,
 }
 
 impl Backlog {
-    /// Of `waiting` segments, which so many bytes of the active one follow.
+    /// Computes the backlog of the `waiting` segments, which are followed by `active_bytes` in the active
+    /// segment.
     pub fn of(waiting: &[SealedSegment], active_bytes: u64, tier: &TierConfig, now_ms: i64) -> Backlog {
         let due = next_to_copy(waiting, active_bytes, i64::MAX, tier, now_ms);
-        // Where only time lets a segment wait, it has been due since that time was over.
+        // With only a time-based copy lag, a segment is due from the end of that lag.
         let delay_ms = tier.copy_lag_ms.max(0);
         let waited =
             |first: SealedSegment| now_ms.saturating_sub(first.written_ms).saturating_sub(delay_ms).max(0);
@@ -64,8 +69,8 @@ fn bytes_of(segments: &[SealedSegment]) -> u64 {
     segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
 }
 
-/// The first of the segments that wait, if it is to be copied now: all of it is committed and decided (rule 17), and it has waited
-/// as long as the topic asks (KIP-1241).
+/// Returns the first waiting segment if it is due for upload: it is below the last stable offset (rule 17),
+/// and the topic's copy lag has passed (KIP-1241).
 pub(super) fn next_to_copy(
     waiting: &[SealedSegment],
     active_bytes: u64,
@@ -82,8 +87,8 @@ pub(super) fn next_to_copy(
     (first.end <= stable_end && (is_old || is_far || has_no_limit)).then_some(*first)
 }
 
-/// How many of `segments`, each with its time and its bytes, go from the start of a log of `bytes`. As in Kafka, whole segments go,
-/// and by size only where `limit_bytes` stay.
+/// Returns how many leading `segments`, given as timestamp and size, exceed the retention of a log of size
+/// `bytes`. As in Kafka, only whole segments are deleted, and deletion by size leaves at least `limit_bytes`.
 fn count_beyond(
     segments: impl Iterator<Item = (i64, u64)>,
     mut bytes: u64,
@@ -98,7 +103,8 @@ fn count_beyond(
     segments.take_while(goes).count()
 }
 
-/// Where the partition begins by `retention.ms` and `retention.bytes`, which count the bucket and the bytes that only disks have.
+/// Returns the log start offset according to `retention.ms` and `retention.bytes`. The size includes the
+/// bucket and the bytes not yet uploaded.
 pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, policy: &Policy) -> i64 {
     if !policy.log.cleanup_delete {
         return manifest.start;
@@ -109,7 +115,7 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
 }
 
-/// From where on disks have to keep the log. Never beyond what the manifest names (rule 18).
+/// Returns the first offset that must stay on disk. It is never beyond the manifest's end (rule 18).
 pub(super) fn local_start(
     manifest: &Manifest,
     sealed: &[SealedSegment],
@@ -124,11 +130,11 @@ pub(super) fn local_start(
     let bytes = bytes_of(sealed).saturating_add(active_bytes);
     let gone = count_beyond(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
     let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
-    // Disks keep their tombstones, so what is compacted in the bucket is served from there.
+    // Local logs keep their tombstones, so the range that is compacted in the bucket is served from there.
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
 }
 
-/// The segments from the start on that a cleaning takes, if one is due: as for a log on disk.
+/// Returns the leading segments to compact, if compaction is due by the same criteria as for a local log.
 pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> Option<&'a [Segment]> {
     let Policy { log, now_ms, .. } = policy;
     let is_dirty = |segment: &Segment| segment.end > manifest.cleaned_to;
@@ -147,7 +153,7 @@ pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> 
         .then_some(sources)
 }
 
-/// Neighbours that are small enough become one segment.
+/// Groups adjacent segments up to a total size of `segment_bytes`.
 pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec<Segment>> {
     let (mut groups, mut bytes) = (Vec::<Vec<Segment>>::new(), 0u64);
     for segment in sources {
@@ -163,14 +169,14 @@ pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec
     groups
 }
 
-/// The oldest small segments of one day that are to become one. A partition that is written slowly gets one every few minutes, and
-/// its manifest would grow without end.
+/// Returns the oldest small segments of one day that should be merged. A low-traffic partition gets a new
+/// segment every few minutes, so its manifest would otherwise grow without bound.
 pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
     let Policy { log, now_ms, .. } = policy;
     let span_ms = log.segment_ms.clamp(1, DAY_MS);
     let period = |time_ms: i64| time_ms.div_euclid(span_ms);
     let settled = period(now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
-    // What is about to expire may as well stay as it is. Compaction merges by itself.
+    // Segments that expire soon are not worth merging, and compaction does its own merging.
     let expiring_ms = match log.cleanup_delete && log.retention_ms >= 0 {
         true => now_ms.saturating_sub(log.retention_ms).saturating_add(2 * DAY_MS),
         false => i64::MIN,
@@ -209,18 +215,19 @@ pub(super) fn restart_baseline(
     }
 }
 
-/// How a leader's log and the manifest that it finds go together (rule 20).
+/// The relation between a leader's log and the manifest that it finds (rule 20).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lineage {
-    /// The log has what the manifest has, or goes on behind it.
+    /// The log matches the manifest or continues after it.
     Same,
-    /// The log has lost its end, or all, and nothing was written since: it goes on where the manifest ends.
+    /// The log has lost records at its end, and nothing was appended since. It continues from the manifest's
+    /// end.
     Shorter,
-    /// From this offset on the log has other records, which may be acknowledged: those of the manifest give way.
+    /// The log diverges at this offset. Its records may be acknowledged, so they replace the manifest's.
     DiffersFrom(i64),
 }
 
-/// Compares the manifest with a log of these offsets and epochs that is led in `leader_epoch`.
+/// Compares the manifest with the offsets and epochs of a log whose leader is in `leader_epoch`.
 pub(super) fn lineage(
     manifest: &Manifest,
     log: Range<i64>,
@@ -239,7 +246,8 @@ pub(super) fn lineage(
         if log.start >= manifest.start {
             return Lineage::Same;
         }
-        // The records below the manifest's start are deleted ones that a crash has brought back, or new ones.
+        // Records below the manifest's start are either deleted records that a crash brought back, or new
+        // records.
         let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
         return match log.end < manifest.end() {
             true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,
@@ -247,7 +255,7 @@ pub(super) fn lineage(
             _ => Lineage::DiffersFrom(log.start),
         };
     }
-    // Two logs with the same epoch at one offset are the same up to it.
+    // Two logs with the same epoch at an offset are identical up to that offset.
     if differs(both.end - 1) {
         let changes =
             epochs.iter().map(|one| one.start_offset).chain(manifest.epochs.iter().map(|(_, at)| *at));

@@ -1,19 +1,19 @@
-//! Bytes a second to or from the bucket (KIP-956).
+//! Rate limits for uploads to and reads from the bucket (KIP-956).
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// A rate that has changed is noticed after so long at most.
+/// Maximum sleep, which bounds the time until a changed rate takes effect.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// One rate for all partitions of a broker.
+/// A rate limit shared by all partitions of a broker.
 #[derive(Debug)]
 pub(super) struct Quota {
-    /// Bytes a second, and when all that was taken is paid for.
+    /// The rate in bytes per second, and the time at which the next transfer may start.
     state: Mutex<(u64, Instant)>,
-    /// Those that wait are served in their order.
+    /// Serves waiters in FIFO order.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -29,7 +29,7 @@ impl Quota {
         }
     }
 
-    /// Waits until what others took is paid for, and takes `bytes`. Answers how long it has waited.
+    /// Waits until the rate allows another transfer, and charges `bytes`. Returns the time waited.
     pub(super) async fn take(&self, bytes: u64) -> Duration {
         let began = Instant::now();
         let _turn = self.turn.lock().await;
@@ -39,7 +39,7 @@ impl Quota {
         began.elapsed()
     }
 
-    /// Takes `bytes`, or answers how long to wait.
+    /// Charges `bytes`, or returns how long to wait.
     fn try_take(&self, bytes: u64) -> Option<Duration> {
         let (now, mut state) = (Instant::now(), self.state.lock());
         let (rate, paid_at) = *state;

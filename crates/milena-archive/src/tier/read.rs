@@ -1,4 +1,5 @@
-//! Old records for consumers. A fetch never waits here: it gets what the cache has, and is woken when that has more.
+//! Serves tiered records to consumers. A fetch never blocks here: it gets what is cached, and is woken when
+//! more is loaded.
 
 use std::{
     hash::Hash,
@@ -27,42 +28,42 @@ use crate::{
     threads,
 };
 
-/// So many chunks are loaded ahead of a reader that goes on from one to the next.
+/// Number of chunks prefetched for a sequential reader.
 const AHEAD: usize = 8;
-/// What could not be loaded is asked for again after so long.
+/// Delay before a failed load is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Damage is looked at again after so long.
+/// Delay before a corrupt object is read again.
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Files of the cache are never changed.
+/// The change counter for cache files, which are immutable.
 static NO_CHANGES: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
 
-/// What a fetch wants.
+/// The parameters of a read from the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted {
     /// The first offset.
     pub offset: i64,
-    /// No batch reaches this offset.
+    /// The exclusive upper bound for offsets.
     pub up_to: i64,
-    /// Most bytes.
+    /// Maximum size in bytes.
     pub max_bytes: usize,
-    /// Whether the first batch is given even where it is larger.
+    /// Whether the first batch is returned even if it exceeds `max_bytes`.
     pub whole_batch: bool,
 }
 
-/// What the bucket has for a fetch.
+/// The result of a read from the bucket.
 #[derive(Debug)]
 pub enum Located {
     /// Batches, and the aborted transactions among them: producer id and first offset.
     Records(FileSlice, Vec<(i64, i64)>),
-    /// Nothing now: the batches are on their way, or none fits.
+    /// Nothing yet: the batches are being loaded, or none is within the limits.
     Later,
-    /// It has no record from the offset on.
+    /// The bucket has no record at or after the offset.
     Beyond,
 }
 
 impl ArchivedLog {
-    /// Whole batches, from the one that holds the offset, or the next one, on.
+    /// Locates whole batches, starting with the first that ends after the requested offset.
     ///
     /// # Errors
     /// An object is missing or damaged, or the cache cannot be used.
@@ -123,7 +124,7 @@ impl ArchivedLog {
         Ok(Located::Beyond)
     }
 
-    /// The index of an object; none while it is on its way.
+    /// Returns the index of an object, or `None` while it is being loaded.
     fn find_index(self: &Arc<Self>, object: &Object) -> Result<Option<Arc<Index>>, TierError> {
         match self.archive.indexes.find(object.segment.id, object.segment.index_bytes.into()) {
             Found::Here(index, _) => return Ok(Some(index)),
@@ -143,7 +144,8 @@ impl ArchivedLog {
         Ok(None)
     }
 
-    /// Loads what follows the chunk that a reader has come to: `chunks` of its object, then those of the `next` ones.
+    /// Prefetches the chunks after a reader's current one: first `chunks` of its object, then those of the
+    /// `next` segments.
     fn load_ahead(
         self: &Arc<Self>,
         manifest: &Manifest,
@@ -161,7 +163,7 @@ impl ArchivedLog {
             most.saturating_sub(chunks.len())
         };
         let mut left = load(object, chunks, AHEAD);
-        // Indexes go ahead of chunks, as far again.
+        // Indexes are prefetched further ahead than chunks.
         let mut indexes = left + AHEAD / 2;
         for segment in next {
             let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
@@ -185,8 +187,8 @@ impl ArchivedLog {
         });
     }
 
-    /// Keeps what was loaded of `segment`, with its bytes, and wakes the readers. After a failure they wait, or are told what
-    /// waiting does not mend, until it is time for another try.
+    /// Caches a value loaded from `segment`, and wakes the readers. Until a failed load is retried, readers
+    /// wait if the error is transient, and get the error otherwise.
     async fn keep<K: Copy + Eq + Hash, V>(
         &self,
         slots: &Slots<K, V>,
@@ -197,12 +199,12 @@ impl ArchivedLog {
         match loaded {
             Ok((bytes, value)) => aside(|| slots.put(key, value, bytes)),
             Err(error) if self.note_missing(segment, &error) || matches!(error, TierError::Bucket(_)) => {
-                debug!(partition = %self.folder, %error, "old records cannot be read now");
+                debug!(partition = %self.folder, %error, "failed to read tiered records; retrying");
                 sleep(RETRY_DELAY).await;
                 slots.remove(key);
             }
             Err(error) => {
-                error!(partition = %self.folder, %error, "DAMAGE: old records are unreadable, and are not served");
+                error!(partition = %self.folder, %error, "DAMAGE: tiered records are unreadable and cannot be served");
                 slots.put_failure(key, error);
                 self.announce();
                 sleep(DAMAGE_RETRY_DELAY).await;
@@ -212,7 +214,8 @@ impl ArchivedLog {
         self.announce();
     }
 
-    /// Whether the error is that an origin has let a segment go, as it may; the keeper then looks what it has instead.
+    /// Returns whether the error means that an origin deleted a borrowed segment. If so, the keeper reloads
+    /// the origin's manifest.
     pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
         let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
         if is_gone {
@@ -240,5 +243,5 @@ impl Archive {
 }
 
 fn cache_failed(error: std::io::Error) -> TierError {
-    TierError::Local(format!("the cache of old records in the data directory cannot be used: {error}"))
+    TierError::Local(format!("cannot use the tiered storage cache in the data directory: {error}"))
 }

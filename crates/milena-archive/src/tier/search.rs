@@ -1,4 +1,5 @@
-//! Offsets by time among old records (ListOffsets). Manifest and index lead to the one chunk that has to be read.
+//! Timestamp lookups in tiered records (ListOffsets). The manifest and the index narrow a lookup to one
+//! chunk.
 
 use std::{cmp::Reverse, ops::ControlFlow, ops::Range};
 
@@ -14,10 +15,10 @@ use super::{
 use crate::manifest::{Manifest, Segment};
 
 impl ArchivedLog {
-    /// The first record within `offsets` whose timestamp is `time_ms` or later.
+    /// Returns the first record within `offsets` whose timestamp is at least `time_ms`.
     ///
     /// # Errors
-    /// The bucket does not answer, or an object is missing or damaged.
+    /// A bucket request failed, or an object is missing or damaged.
     pub async fn offset_for_time(
         &self,
         manifest: &Manifest,
@@ -43,7 +44,8 @@ impl ArchivedLog {
         Ok(None)
     }
 
-    /// The first record with the largest timestamp within `offsets`, if that is `time_ms` or later (KIP-734).
+    /// Returns the first record with the largest timestamp within `offsets`, if that is at least `time_ms`
+    /// (KIP-734).
     ///
     /// # Errors
     /// As [`ArchivedLog::offset_for_time`].
@@ -56,7 +58,7 @@ impl ArchivedLog {
         let mut best: Option<TimestampOffset> = None;
         let floor =
             |best: &Option<TimestampOffset>| best.map_or(time_ms, |best| best.timestamp.saturating_add(1));
-        // The first chunk that is looked at has it, unless its newest record is among those that were deleted.
+        // The first chunk read contains the result, unless its newest record has been deleted.
         let mut segments: Vec<&Segment> = within(manifest, &offsets).collect();
         segments.sort_by_key(|segment| Reverse(segment.newest_ms));
         for segment in segments {
@@ -96,7 +98,7 @@ impl ArchivedLog {
         Ok((object, index))
     }
 
-    /// Visits the records of a chunk that lie within `offsets` and are of `time_ms` or later.
+    /// Visits the records of a chunk that are within `offsets` and have a timestamp of at least `time_ms`.
     async fn each_record_from(
         &self,
         object: &Object,
@@ -123,7 +125,7 @@ impl ArchivedLog {
                     flow
                 });
                 if read.is_err() {
-                    // As in a log on disk: the batch is where its header says that the time is.
+                    // As for a local log, fall back to the header of a batch whose records cannot be read.
                     let offset = batch.header.base_offset.max(offsets.start);
                     flow = visit(TimestampOffset {
                         offset,

@@ -24,7 +24,7 @@ impl RemoteTracker {
         RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
     }
 
-    /// Takes in the state that the control plane shows, and returns whether it changed.
+    /// Applies the state from the control plane, and returns whether it changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
         // A restored backup, or an operator of an earlier release, can take an entry back.
         let is_outdated = self.is_present() && version(shown) < version(self.recorded);

@@ -1,4 +1,4 @@
-//! Real keepers over real logs and a bucket in memory.
+//! Tests with real keepers, real logs and an in-memory bucket.
 
 #![allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, clippy::cast_sign_loss)]
 

@@ -1,4 +1,4 @@
-//! Writing one object: the batches as they come, then what is known of them.
+//! Writes one segment object: the batches as a stream, followed by the index.
 
 use std::{ops::Range, sync::Arc};
 
@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
 
-/// A log is read in pieces of so many bytes. Their checksums are verified while the processor's cache has them, and the allocator
-/// has memory of this size at hand.
+/// Size of one read from the local log, in bytes. A piece of this size is checksummed while it is in the CPU
+/// cache, and the allocator can reuse its memory.
 const PIECE_BYTES: usize = 512 << 10;
 
-/// An object on its way to the bucket, which no manifest names yet.
+/// An object that is being uploaded and is not in any manifest yet.
 pub(super) struct Writer<'a> {
     log: &'a ArchivedLog,
     id: ObjectId,
@@ -51,10 +51,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Verifies whole batches and enters them in the index. Answers the offset behind them; none where there are none.
+    /// Verifies whole batches and adds them to the index. Returns the offset after them, or `None` if there
+    /// are none.
     fn note(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
         let end = self.index.add_batches(batches);
-        end.map_err(|error| TierError::Local(format!("damaged records are not copied: {error}")))
+        end.map_err(|error| TierError::Local(format!("cannot upload damaged records: {error}")))
     }
 
     async fn send(&mut self, pieces: Vec<Bytes>) -> Result<(), TierError> {
@@ -66,10 +67,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Reads and notes the next chunk of `offsets`, which then begin behind it. No pieces: there are no more batches.
+    /// Reads and indexes the next chunk, and advances `offsets` past it. Returns no pieces if there are no
+    /// more batches.
     fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
         let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
-        // Located first: a read fetches all that it may, and drops the batch that it has cut.
+        // Locate first, because a read fetches up to its limit and discards the partial batch at the end.
         while !offsets.is_empty()
             && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
             && (pieces.is_empty() || found.len <= room)
@@ -82,13 +84,13 @@ impl<'a> Writer<'a> {
         Ok(pieces)
     }
 
-    /// Adds what the log on disk has within `offsets`.
+    /// Adds the local log's batches within `offsets`.
     pub(super) async fn add_from(
         &mut self,
         reader: &Arc<LogReader>,
         mut offsets: Range<i64>,
     ) -> Result<(), TierError> {
-        // Before the batches are read: a cleaning may take both meanwhile.
+        // Read these before the batches, because a concurrent compaction may remove both.
         self.index.aborted = aside(|| reader.aborted(offsets.start, offsets.end))?;
         let epochs = reader.epochs();
         let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();
@@ -104,7 +106,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Ends the object, which serves the offsets up to `end`.
+    /// Completes the object, which covers the offsets up to `end`.
     pub(super) async fn finish(
         mut self,
         end: i64,

@@ -1,5 +1,7 @@
-//! Who the brokers of the picture are: as the cluster's members say it, once the KafkaCluster says that those are known. Before that an
-//! operator of an earlier release works, and what stands in Leases is believed.
+//! Verifies the brokers of an image against the cluster's members object.
+//!
+//! This applies once the KafkaCluster reports that the members are known. Until then the operator is of an
+//! earlier release, and the Leases are trusted.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -16,24 +18,25 @@ use super::super::{
 
 type Brokers = OrdMap<i32, BrokerInfo>;
 
-/// What is known of the members.
+/// The cluster's members, as last seen.
 pub struct Members {
     place: Place,
-    /// Whether the KafkaCluster says that they are known.
+    /// Whether the KafkaCluster reports that the members are known.
     are_known: bool,
-    /// None before the object was seen.
+    /// The content of the members object; `None` until it has been seen.
     named: Option<members::Members>,
-    /// Brokers as Leases have them, and as they are shown for it.
+    /// The last input and output of `confirm`: the brokers according to the Leases, and the verified brokers.
     shown: Option<(Brokers, Brokers)>,
 }
 
 impl Members {
-    /// Of the cluster of the broker in that place. Nothing is known yet.
+    /// Creates an empty member list for this broker's cluster.
     pub fn new(place: Place) -> Members {
         Members { place, are_known: false, named: None, shown: None }
     }
 
-    /// Takes in what a change says of them. That the object was deleted changes nothing: the operator makes it anew.
+    /// Applies a watch event. A deletion of the members object is ignored, because the operator re-creates
+    /// it.
     pub fn apply_change(&mut self, change: &Change) {
         match change {
             Change::Cluster(ObjectChange::Applied(cluster)) => {
@@ -52,7 +55,7 @@ impl Members {
         }
     }
 
-    /// The picture with the brokers that are known, where and as they are known.
+    /// Returns the image with only the registered brokers, using their registered addresses and keys.
     pub fn confirm(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !self.are_known {
             return image;
@@ -70,8 +73,8 @@ impl Members {
         Arc::new(ClusterImage { brokers, ..(*image).clone() })
     }
 
-    /// A broker of which a Lease tells that. None: nobody knows it but that Lease, which anybody may have written. Where clients are sent
-    /// follows from its name.
+    /// Verifies a broker that a Lease describes. Returns `None` if it is not registered, because anyone may
+    /// have written the Lease. The advertised host is derived from the broker ID.
     fn confirm_broker(&self, id: i32, told: &BrokerInfo) -> Option<BrokerInfo> {
         let operator = self.named.as_ref().and_then(|named| named.operator);
         if id == self.place.broker {
@@ -89,7 +92,7 @@ impl Members {
         })
     }
 
-    /// What is to be written for the others to know this broker, in that life.
+    /// Returns the registration that this broker still has to write for the given broker epoch, if any.
     pub fn unwritten(&self, image: &ClusterImage, epoch: i32) -> Option<Registration> {
         let address = self.place.pod_ip.as_ref().and_then(|address| address.parse::<IpAddr>().ok());
         let endpoint = image.brokers.get(&self.place.broker)?.internal;
@@ -111,7 +114,7 @@ mod tests {
         digit.to_string().repeat(64).parse().unwrap()
     }
 
-    /// A broker as a Lease has it.
+    /// Returns a broker as its Lease describes it.
     fn told(digit: char) -> BrokerInfo {
         BrokerInfo {
             host: Some("strange.example".into()),
@@ -171,11 +174,11 @@ mod tests {
         name(&mut members, "demo-members", &registered);
         assert!(
             Arc::ptr_eq(&members.confirm(seen.clone()), &seen),
-            "an operator of an earlier release works"
+            "an operator of an earlier release is running"
         );
         set_known(&mut members, "True");
         let shown = members.confirm(seen.clone());
-        assert_eq!(shown.brokers.keys().copied().collect::<Vec<_>>(), [0, 1, 2], "nobody knows the last one");
+        assert_eq!(shown.brokers.keys().copied().collect::<Vec<_>>(), [0, 1, 2], "broker 3 is not registered");
         let known = |id: i32| {
             let BrokerInfo { host, port, pod_ip, internal, operator, .. } = &shown.brokers[&id];
             assert_eq!((operator, port), (&Some(key('e')), &if id == 0 { 1 } else { 9092 }));
@@ -186,16 +189,16 @@ mod tests {
         assert_eq!(
             known(2),
             (Some("demo-broker-2.kafka.svc"), Some("10.0.0.7"), None),
-            "of the first release"
+            "a broker of the first release has no endpoint"
         );
         assert_eq!(shown.brokers[&2].features, Features::default());
-        assert_eq!(known(0).2, told('0').internal, "this one knows itself");
+        assert_eq!(known(0).2, told('0').internal, "a broker trusts its own endpoint");
         assert!(members.confirm(seen.clone()).brokers.ptr_eq(&shown.brokers), "nothing is new");
-        // What another object says changes nothing; nor does another Lease.
+        // Neither another object nor a changed Lease has any effect.
         name(&mut members, "demo-0", &[("broker-3", format!("epoch=1 port=9091 key={}", key('3')))]);
         let seen = image(&[(0, told('0')), (1, told('d'))]);
         assert_eq!(members.confirm(seen).brokers[&1].internal, endpoint);
-        // Somebody has gone back.
+        // The operator was rolled back.
         set_known(&mut members, "False");
         let seen = image(&[(3, told('3'))]);
         assert!(Arc::ptr_eq(&members.confirm(seen.clone()), &seen));

@@ -1,4 +1,4 @@
-//! Writes by what the others are to know this broker: its own annotation among the cluster's members, once a life.
+//! Registers this broker's address and key in an annotation of the members object, once per incarnation.
 
 use std::time::Duration;
 
@@ -18,22 +18,22 @@ use tracing::{debug, info, warn};
 
 use super::super::{MANAGER, place::Place};
 
-/// How long a write may take.
+/// Timeout for a write.
 static PATIENCE: Patience = Patience::new(Duration::from_secs(5));
-/// What was written is seen by then, and what was not is tried again.
+/// Pause after a write. A successful write arrives through the watch meanwhile; a failed one is then retried.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Writes one at a time.
+/// Writes the registration, with at most one request in flight.
 pub struct Registrar {
     api: Api<KafkaPartitions>,
     object: String,
     annotation: String,
-    /// Ends with this.
+    /// The write in flight, which is aborted on drop.
     under_way: JoinSet<()>,
 }
 
 impl Registrar {
-    /// Of the broker in that place.
+    /// Creates a registrar for this broker.
     pub fn new(client: Client, place: &Place) -> Registrar {
         Registrar {
             api: Api::namespaced(client, &place.namespace),
@@ -43,7 +43,7 @@ impl Registrar {
         }
     }
 
-    /// Begins to write that, unless a write is under way.
+    /// Starts writing the registration, unless a write is in flight.
     pub fn write(&mut self, registration: Registration) {
         while self.under_way.try_join_next().is_some() {}
         if !self.under_way.is_empty() {
@@ -55,15 +55,15 @@ impl Registrar {
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
             match PATIENCE.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
-                Some(Ok(_)) => info!(object, %registration, "the others know this broker"),
-                // The operator makes it anew.
-                Some(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "it is gone"),
+                Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
+                // The operator re-creates the object.
+                Some(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "members object not found"),
                 Some(Err(error)) => {
-                    warn!(object, %error, "the others cannot be told who this broker is; trying again");
+                    warn!(object, %error, "failed to register as a cluster member; retrying");
                 }
                 None => warn!(
                     object,
-                    "the others cannot be told who this broker is: the API server does not answer"
+                    "failed to register as a cluster member: the API server did not respond; retrying"
                 ),
             }
             sleep(REGISTRATION_RETRY_DELAY).await;

@@ -1,4 +1,4 @@
-//! What this broker writes into its Lease. Pure: the Lease that was read in, the Lease to write out.
+//! The content of this broker's Lease. Pure functions turn the Lease that was read into the Lease to write.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,64 +20,65 @@ use super::super::place::Place;
 
 /// Annotation of a broker's Lease: its bucket ownership tokens, separated by spaces (rule 22).
 const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
-/// A Lease that was not renewed for so long says that its broker is probably gone.
+/// The Lease duration. A broker that has not renewed for this long is probably dead.
 pub const DURATION: Duration = Duration::from_secs(3);
 
-/// One life of this broker: what tells this process from any other under the same name.
+/// One incarnation of this broker: the data that distinguishes this process from others with the same broker
+/// ID.
 #[derive(Clone, Debug)]
 pub struct Life {
-    /// The broker's place in the cluster.
+    /// The broker's identity.
     pub place: Place,
     /// Generation of the data directory.
     pub generation: Generation,
-    /// `holderIdentity`: the pod's name and something that no other process has.
+    /// `holderIdentity`: the pod name and a unique suffix.
     pub identity: String,
-    /// Where the others reach this process, and by which key they know it.
+    /// The internal port and public key of this process.
     pub endpoint: Endpoint,
 }
 
-/// What the broker is about to do.
+/// The broker's lifecycle phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It serves.
+    /// Serving normally.
     #[default]
     Serving,
-    /// It wants to be rid of its leadership.
+    /// Handing over its leaderships.
     Draining,
-    /// It has stopped.
+    /// Stopped.
     Stopped,
 }
 
-/// What a broker that runs tells the operator.
+/// The state that a running broker reports to the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseReport {
-    /// What it is about to do.
+    /// The lifecycle phase.
     pub phase: Phase,
-    /// Partitions that others are to lead.
+    /// Partitions that this broker cannot lead.
     pub offline: Offline,
-    /// Partitions of which it remembers a newer state than it is shown.
+    /// Partitions whose cached state is newer than the state in the API server.
     pub older: Offline,
-    /// Deleted topics that are not to be kept.
+    /// Topics to delete permanently instead of soft-deleting them.
     pub deleted_for_good: ForGood,
-    /// Bytes that replicas which are being added lack of what it leads.
+    /// Bytes that newly added replicas still have to copy from this leader.
     pub to_send: u64,
-    /// How it fares with its bucket, where it has one.
+    /// The state of bucket access, if a bucket is configured.
     pub object_storage: Option<String>,
     /// Its bucket ownership tokens. If there are none, the Lease keeps those of the previous process, whose volume may be gone.
     pub owner_tokens: Vec<Uuid>,
-    /// What it is shown was compared with what it remembers, since the API server has gone back in time so often; none
-    /// before the first time.
+    /// The number of etcd restores as of the last comparison of the API server's states with the cache;
+    /// `None` before the first comparison.
     pub compared: Option<u32>,
 }
 
-/// Whose a Lease is, from the view of one life.
+/// The holder of a Lease, from the perspective of one incarnation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// This process.
     Me,
-    /// No process: it was given back at a clean stop.
+    /// No process: the Lease was released on a clean shutdown.
     Free,
-    /// Another process, in this broker epoch.
+    /// Another process.
     Other {
         /// Its `holderIdentity`.
         identity: String,
@@ -87,7 +88,7 @@ pub enum Holder {
 }
 
 impl Life {
-    /// Whose this Lease is.
+    /// Returns who holds the Lease.
     pub fn holder(&self, lease: &Lease) -> Holder {
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or("");
         match holder {
@@ -97,7 +98,7 @@ impl Life {
         }
     }
 
-    /// A Lease where there is none. With an owner Kubernetes removes it together with the KafkaCluster.
+    /// Builds a new Lease. The owner reference makes Kubernetes delete it with the KafkaCluster.
     pub fn first(&self, epoch: i32, owner: OwnerReference, now: Timestamp) -> Lease {
         let metadata = ObjectMeta {
             name: Some(self.place.pod.clone()),
@@ -108,7 +109,7 @@ impl Life {
         self.renewed(Lease { metadata, spec: None }, epoch, &LeaseReport::default(), now)
     }
 
-    /// The Lease as this life wants it, over what was read: labels and annotations of others stay, and so does the
+    /// Updates a Lease with this incarnation's state. Keeps other writers' labels and annotations, and the
     /// resourceVersion, which makes the write a compare-and-swap.
     pub fn renewed(&self, mut lease: Lease, epoch: i32, report: &LeaseReport, now: Timestamp) -> Lease {
         let taken_over = self.holder(&lease) != Holder::Me;
@@ -139,7 +140,8 @@ impl Life {
         lease
     }
 
-    /// The Lease as it is left at a clean stop: no process holds it, so none waits for its end. The broker epoch stays.
+    /// Builds the Lease for a clean shutdown. It has no holder, so nobody waits for it to expire. The broker
+    /// epoch is kept.
     pub fn released(&self, lease: Lease, epoch: i32, now: Timestamp) -> Lease {
         let mut lease =
             self.renewed(lease, epoch, &LeaseReport { phase: Phase::Stopped, ..LeaseReport::default() }, now);
@@ -150,11 +152,14 @@ impl Life {
     }
 }
 
-/// Labels a write that says nothing new as a mere renewal, which other brokers do not watch. `before`: the Lease that it replaces;
-/// `written`: the annotations that this life wrote last. What another hand has changed under the label is news.
+/// Labels a write that changes nothing as a plain renewal, which other brokers do not watch.
+///
+/// `before` is the Lease being replaced, and `written` has the annotations that this incarnation last wrote.
+/// If another writer changed the Lease while it had the label, brokers have not seen that change, so the
+/// label is omitted.
 pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
-        // That is for the operator alone, and changes all the time.
+        // Only the operator reads this annotation, and it changes constantly.
         let is_for_brokers = |(name, _): &(&String, &String)| *name != names::BYTES_TO_SEND;
         one.iter().filter(is_for_brokers).eq(other.iter().filter(is_for_brokers))
     };
@@ -167,7 +172,7 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
     }
 }
 
-/// Whether a Lease says that its process is gone: it was given back, or the operator believes so (rule 7).
+/// Returns whether the Lease was released, or the operator has marked its holder as dead (rule 7).
 pub fn says_gone(lease: &Lease) -> bool {
     is_released(lease) || is_believed_dead(lease)
 }
@@ -182,25 +187,26 @@ pub fn owner_tokens(lease: &Lease) -> Option<Vec<Uuid>> {
     Some(lease.annotations().get(OWNER_TOKENS)?.split(' ').filter_map(|token| token.parse().ok()).collect())
 }
 
-/// The broker epoch in a Lease.
+/// Returns the broker epoch in a Lease.
 pub fn epoch(lease: &Lease) -> i32 {
     lease.spec.as_ref().and_then(|spec| spec.lease_transitions).unwrap_or(0)
 }
 
-/// Whether the operator believes that the process of this broker epoch is gone.
+/// Returns whether the operator has marked the current broker epoch as dead.
 fn is_believed_dead(lease: &Lease) -> bool {
     let note = lease.metadata.annotations.as_ref().and_then(|notes| notes.get(names::BELIEVED_DEAD));
     note.is_some_and(|note| *note == epoch(lease).to_string())
 }
 
-/// The broker epoch of a later life than the last one that the data directories know of: what that one acknowledged is
-/// not in them. None where they are those of the last life, or know of none.
+/// Returns the Lease's broker epoch if it is later than `last_epoch`, the last one recorded in the data
+/// directories. The directories then lack what that incarnation acknowledged. Returns `None` if they have no
+/// recorded epoch.
 pub fn later_life(lease: &Lease, last_epoch: i32) -> Option<i32> {
     let epoch = epoch(lease);
     (last_epoch > 0 && epoch > last_epoch).then_some(epoch)
 }
 
-/// The broker epoch of a new life: above every earlier one that the Lease or the data directory knows of.
+/// Returns the epoch for a new incarnation, which is higher than any in the Lease or the data directory.
 pub fn next_epoch(lease: Option<&Lease>, remembered: i32) -> i32 {
     lease.map_or(0, epoch).max(remembered).max(0).saturating_add(1)
 }

@@ -1,4 +1,5 @@
-//! Whether a broker's data was put back from a snapshot, by what it says of the last life and what the Lease does (rule 3).
+//! Detects data that was restored from a snapshot, by comparing its record of the previous incarnation with
+//! the Lease (rule 3).
 
 use std::{fmt, sync::Arc};
 
@@ -10,25 +11,26 @@ use milena_storage::{
 
 use super::record::{epoch, is_released, later_life};
 
-/// Annotation of a broker's Lease: the broker epoch, the mark that its data directories have, and the uid of the Lease.
+/// Annotation of a broker's Lease: the broker epoch, the mark of its data directories, and the UID of the
+/// Lease.
 const MARK: &str = "milena.dev/log-mark";
-/// 2026-01-01, in seconds.
+/// 2026-01-01, in seconds since the Unix epoch.
 const COUNTED_FROM: i64 = 1_767_225_600;
 
-/// What a start has found in the data directories.
+/// The evidence that startup found in the data directories.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     last: LastIncarnation,
     generation: Generation,
-    /// The generation is a new one already, because of a [`Snapshot`].
+    /// Whether the generation was already renewed because of a [`Snapshot`].
     is_distrusted: bool,
     witness: WitnessCheck,
 }
 
-/// Data that must not go on in its generation.
+/// The finding that the data may be stale and needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What is known of the lives since.
+    /// What is known about the incarnations since the snapshot.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -63,7 +65,7 @@ impl fmt::Display for Snapshot {
         match self.evidence {
             Evidence::Older => write!(
                 f,
-                "the data was put back from a snapshot or copy: it is older than what broker epoch {epoch} wrote"
+                "the data was restored from a snapshot or copy: it is older than what broker epoch {epoch} wrote"
             ),
             Evidence::Unwitnessed => write!(
                 f,
@@ -71,16 +73,18 @@ impl fmt::Display for Snapshot {
             ),
             Evidence::Unconfirmed => write!(
                 f,
-                "the data may have been put back from a snapshot or copy: no Lease shows that it is the newest"
+                "the data may have been restored from a snapshot or copy: no Lease shows that it is the newest"
             ),
         }
     }
 }
 
-/// What the annotation says, where the life that the Lease is of wrote it: earlier releases leave it as it is.
+/// The parsed mark annotation. It is valid only for the Lease's current epoch, because earlier releases do
+/// not update it.
 struct Noted {
     mark: u64,
-    /// Another Lease had it, and this one was restored from a backup of that.
+    /// Whether it was written to a Lease with another UID, which means that this Lease was restored from a
+    /// backup.
     is_restored: bool,
 }
 
@@ -100,7 +104,7 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
     lease.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// The Lease with the mark that all directories have on their disks.
+/// Annotates the Lease with the lowest mark that the directories have persisted.
 pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
     with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
 }
@@ -112,7 +116,7 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 }
 
 impl Found {
-    /// In these directories, which have that generation.
+    /// Collects the evidence from directories that have the given generation.
     pub fn new(dirs: &LogDirs, generation: Generation) -> Found {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
@@ -133,12 +137,13 @@ impl Found {
         self.last.epoch > 0
     }
 
-    /// Whether the files are others than those that the last life wrote.
+    /// Returns whether the files are copies of those that the previous incarnation wrote.
     pub fn is_copy(&self) -> bool {
         self.last.whereabouts == VolumeContinuity::Copied
     }
 
-    /// Compares it with the Lease that earlier lives have left, if there is one.
+    /// Compares the data with the Lease of earlier incarnations, if any. Returns a finding if the data needs
+    /// a new generation.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(Noted::of);
@@ -147,13 +152,13 @@ impl Found {
         let later = lease.and_then(|lease| later_life(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // A process that is killed may have raised its mark and not told.
+        // A killed process may have raised its mark without reporting it.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
-            // It may be of the last second, of which the Lease had not heard.
+            // The copy may date from the last second, which the Lease does not cover.
             VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
@@ -180,8 +185,8 @@ impl Found {
         };
         let unclean_starts = match named.filter(|_| is_older || vouches) {
             Some(named) => named.unclean_starts,
-            // States may name any count that a life since had, also one from this same snapshot: none has counted as fast as
-            // seconds pass.
+            // Partition states may name any count that a later incarnation used, even one started from this
+            // same snapshot. No count grows by one per second, so the elapsed seconds exceed them all.
             None => now
                 .as_second()
                 .saturating_sub(COUNTED_FROM)
@@ -204,7 +209,7 @@ mod tests {
 
     const SECONDS: u32 = 30_000_000;
 
-    /// Of a life in which the disk had counted seven unclean starts.
+    /// Returns the Lease of an incarnation whose disk had counted 7 unclean starts.
     fn lease(epoch: i32, mark: u64) -> Lease {
         let spec = Some(LeaseSpec { lease_transitions: Some(epoch), ..LeaseSpec::default() });
         let mut lease = Lease { spec, ..Lease::default() };
@@ -214,14 +219,14 @@ mod tests {
         with_mark(lease, mark)
     }
 
-    /// Of broker epoch 4, with mark 10.
+    /// Returns evidence with broker epoch 4 and mark 10.
     fn found(clean: bool, whereabouts: VolumeContinuity) -> Found {
         let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
         Found { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
-    /// Whether it is older for certain, and above which count it goes on.
+    /// Returns whether the data is certainly stale, and the count that the new generation must exceed.
     fn judge(found: Found, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found
@@ -239,16 +244,16 @@ mod tests {
         for (what, found, lease, verdict) in [
             ("moved to another node", found(true, Unknown), Some(lease(4, 10)), None),
             ("copied whole to another volume", found(true, Copied), Some(lease(4, 10)), None),
-            ("killed before it told", found(false, Unknown), Some(lease(4, 9)), None),
+            ("killed before it reported the mark", found(false, Unknown), Some(lease(4, 9)), None),
             ("upgraded", found(true, Unknown), Some(of_earlier_release), None),
-            ("made anew over its volumes", found(true, Stayed), None, None),
+            ("re-created on its volumes", found(true, Stayed), None, None),
             ("etcd was restored", found(false, Stayed), Some(lease(2, 3)), None),
-            ("of an earlier life", found(true, Stayed), Some(lease(5, 10)), older),
-            ("of earlier in the last life", found(false, Stayed), Some(lease(4, 11)), older),
+            ("from an earlier incarnation", found(true, Stayed), Some(lease(5, 10)), older),
+            ("from earlier in the last incarnation", found(false, Stayed), Some(lease(4, 11)), older),
             ("copied in the last second", found(false, Copied), Some(lease(4, 10)), Some((false, 7))),
             ("in a new cluster", found(true, Unknown), None, doubtful),
-            ("objects of an earlier life", found(true, Unknown), Some(lease(3, 10)), doubtful),
-            ("objects of earlier in that life", found(true, Unknown), Some(lease(4, 9)), doubtful),
+            ("objects from an earlier incarnation", found(true, Unknown), Some(lease(3, 10)), doubtful),
+            ("objects from earlier in that incarnation", found(true, Unknown), Some(lease(4, 9)), doubtful),
             ("objects from a backup", found(true, Unknown), Some(restored), doubtful),
         ] {
             assert_eq!(judge(found, lease.as_ref()), verdict, "{what}");

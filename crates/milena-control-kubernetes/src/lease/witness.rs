@@ -1,4 +1,4 @@
-//! The API server's clock, as it stamps each renewal of the Lease.
+//! Detects clock skew from the timestamp that the API server puts on each Lease renewal.
 
 use k8s_openapi::{api::coordination::v1::Lease, jiff::Timestamp};
 

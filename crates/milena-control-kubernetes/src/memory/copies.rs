@@ -1,7 +1,7 @@
-//! The copies of what was seen last: in two log directories, where there are so many, so that no one disk takes it.
+//! Keeps the metadata cache in up to two log directories, so that it survives the loss of one disk.
 //!
-//! Each write has a number, by which the newest copy is known when they differ. What is written is kept once one copy has
-//! it; a copy that missed a write is written anew with the next one.
+//! Each write has a sequence number, which identifies the newest copy. A write succeeds if at least one copy
+//! has it. A copy that missed a write is rewritten with the next one.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -16,25 +16,25 @@ use super::{
 
 /// Name of the file in a log directory.
 const NAME: &str = "last-known-state";
-/// Directories that are written to at a time.
+/// Number of copies to keep.
 const COPIES: usize = 2;
 
-/// Where a copy may lie.
+/// A possible location of a cache file.
 #[derive(Debug)]
 pub struct Home {
     file: PathBuf,
-    /// The log directory that the file is in; none: a file by itself.
+    /// The log directory that contains the file; `None` for a standalone file.
     dir: Option<Arc<LogDir>>,
 }
 
 impl Home {
-    /// A file by itself.
+    /// Returns the location of a standalone file.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn file(file: PathBuf) -> Home {
         Home { file, dir: None }
     }
 
-    /// One in each log directory.
+    /// Returns one location per online log directory.
     pub fn in_all(dirs: &LogDirs) -> Vec<Home> {
         let home = |dir: &Arc<LogDir>| Home { file: dir.path().join(NAME), dir: Some(dir.clone()) };
         dirs.in_service().map(home).collect()
@@ -44,7 +44,7 @@ impl Home {
         self.dir.as_ref().is_none_or(|dir| dir.failure().is_none())
     }
 
-    /// Takes the directory out of service, where the error is one of its disk.
+    /// Takes the directory offline if the error is a disk failure.
     fn failed(&self, error: FileError) {
         if let (Some(dir), FileError::Io { action, path, source }) = (&self.dir, error) {
             dir.file_failed(action, &path, source);
@@ -55,25 +55,25 @@ impl Home {
 struct Copy {
     home: Home,
     file: File,
-    /// It has not all that was written: it failed, was not needed, or is of a former life.
+    /// Whether the copy may lack a write, because it failed, was skipped, or is from a previous incarnation.
     stale: bool,
     outage: Outage,
 }
 
-/// All copies.
+/// All copies of the cache.
 pub struct Copies {
-    /// By preference.
+    /// The copies, in order of preference.
     copies: Vec<Copy>,
-    /// Of the last write.
+    /// Sequence number of the last write.
     number: u64,
 }
 
 impl Copies {
-    /// Reads all copies, and answers with what each holds, the newest first. One that cannot be read costs its directory,
-    /// as long as there is another.
+    /// Reads all copies and returns their contents, newest first. An unreadable copy takes its directory
+    /// offline, if another copy is readable.
     ///
     /// # Errors
-    /// None can be read, or one is of an unknown format.
+    /// No copy is readable, or one has an unknown format.
     pub fn open(homes: Vec<Home>, generation: Generation) -> Result<(Copies, Vec<Content>), FileError> {
         let (mut copies, mut contents, mut refused) = (Vec::new(), Vec::new(), Vec::new());
         for home in homes {
@@ -92,17 +92,17 @@ impl Copies {
             return Err(error);
         }
         refused.into_iter().for_each(|(home, error)| home.failed(error));
-        // Of equals the first stays the first.
+        // The sort is stable, so the preferred copy wins a tie.
         contents.sort_by_key(|content| std::cmp::Reverse((content.number, content.generation.is_some())));
         let number = contents.first().map_or(0, |newest| newest.number);
         Ok((Copies { copies, number }, contents))
     }
 
-    /// Writes what is new, or `all` where a copy has not what was before, or has grown too long. A copy that fails costs
-    /// its directory, as long as there is another.
+    /// Appends `records`, or rewrites a copy from `all` if it is stale or too large. A failing copy takes its
+    /// directory offline, if another copy succeeds.
     ///
     /// # Errors
-    /// No copy has it.
+    /// No copy could be written.
     pub fn write<I: Iterator<Item = Record>>(
         &mut self,
         records: &[Record],
@@ -127,7 +127,7 @@ impl Copies {
                 Ok(()) => {
                     kept += 1;
                     if let Some(outage) = copy.outage.ends() {
-                        info!(file = %copy.home.file.display(), ?outage, "a copy of the last known state is kept again");
+                        info!(file = %copy.home.file.display(), ?outage, "writes to a copy of the metadata cache recovered");
                     }
                 }
                 Err(error) => failures.push((copy, error)),
@@ -139,20 +139,20 @@ impl Copies {
         }
         for (copy, error) in failures {
             if copy.outage.begins() {
-                warn!(%error, "a copy of the last known state is not kept; another one is");
+                warn!(%error, "failed to write one copy of the metadata cache; another copy is up to date");
             }
             copy.home.failed(error);
         }
         Ok(())
     }
 
-    /// The disk of a copy is full from here on.
+    /// Makes further writes to a copy fail as on a full disk.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, copy: usize) {
         self.copies[copy].file.let_writes_fail("/dev/full");
     }
 
-    /// Writes to a copy are refused from here on.
+    /// Makes further writes to a copy fail with an I/O error.
     #[cfg(test)]
     pub(super) fn let_writes_be_refused(&mut self, copy: usize) {
         self.copies[copy].file.let_writes_fail("/proc/self/mem");

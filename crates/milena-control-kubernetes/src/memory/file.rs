@@ -1,9 +1,9 @@
-//! The file of what was seen last.
+//! The file format of the metadata cache.
 //!
-//! Text, a record a line: the CRC-32 of the rest in eight hex digits, a space, one JSON object. The first record is the
-//! header, with the format's version and the log generation of the data directory. Later records go before earlier ones.
-//! The last record of each write is the write's number.
-//! What a crash left of the last write ends the file where it is read.
+//! Each line is a record: a CRC-32 in 8 hex digits, a space, and the JSON object that it covers. The first
+//! record is the header, with the format version and the log generation of the data directory. Later records
+//! override earlier ones. Each write ends with its sequence number. Reading stops at a line that a crash has
+//! torn.
 
 use std::{
     collections::BTreeMap,
@@ -31,18 +31,18 @@ use uuid::Uuid;
 
 /// Version of the format.
 const VERSION: u32 = 1;
-/// Longest record that is read, in bytes: a topic of 10,000 partitions with many replicas each.
+/// Maximum record size in bytes, enough for a topic with 10,000 partitions and many replicas.
 const MAX_RECORD: u64 = 64 * 1024 * 1024;
-/// A file shorter than this is not written anew, in bytes.
+/// Size in bytes below which a file is never compacted.
 const SMALL: u64 = 64 * 1024;
 
-/// What is wrong with the file.
+/// An error in reading or writing the metadata cache.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
         /// The file.
         path: PathBuf,
@@ -51,7 +51,7 @@ pub enum FileError {
     },
     /// Another version of Milena wrote it.
     #[error(
-        "{path} has format {version}, and this version of Milena reads {VERSION}: move it away to begin anew"
+        "{path} has format {version}, and this version of Milena reads {VERSION}: move the file away to start with an empty metadata cache"
     )]
     Version {
         /// The file.
@@ -59,28 +59,28 @@ pub enum FileError {
         /// Its version.
         version: u32,
     },
-    /// All directories are out of service.
-    #[error("no log directory is in service")]
+    /// All log directories are offline.
+    #[error("all log directories are offline")]
     NoDirectory,
 }
 
-/// One fact.
+/// One entry of the file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Record {
-    /// The cluster's id and settings.
+    /// The cluster's ID and configuration.
     Cluster {
-        /// Kafka's cluster id.
+        /// Kafka cluster ID.
         id: String,
-        /// Settings of all brokers.
+        /// Cluster-wide broker config.
         settings: Config,
-        /// Settings of single brokers.
+        /// Per-broker config.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         own: BTreeMap<i32, Config>,
-        /// Settings of single groups.
+        /// Per-group config.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         groups: BTreeMap<String, Config>,
-        /// Who needs no rights; none where everybody may do everything.
+        /// The authorization config with the super users; `None` if authorization is disabled.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         authorization: Option<Authorization>,
     },
@@ -94,17 +94,17 @@ pub enum Record {
         port: u16,
         /// Failure domain.
         rack: Option<String>,
-        /// What it has of that which every broker has to have; earlier releases had none of it.
+        /// The features that the broker supports. Empty for earlier releases.
         #[serde(default)]
         features: String,
-        /// Address of its pod, which stays while there is no API server.
+        /// The pod's IP address, which does not change while the API server is down.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pod_ip: Option<String>,
-        /// Where other brokers reach it, and by which key they know it.
+        /// The broker's internal port and public key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         internal: Option<String>,
     },
-    /// A broker that is no longer there.
+    /// The removal of a broker.
     BrokerGone {
         /// Broker id.
         id: i32,
@@ -113,13 +113,13 @@ pub enum Record {
     Topic {
         /// Topic id.
         id: Uuid,
-        /// Kafka's name.
+        /// Kafka topic name.
         name: String,
-        /// Settings of its own.
+        /// Topic config overrides.
         config: Config,
-        /// Replicas that were asked for; 0 where none were.
+        /// The requested replication factor, or 0 if none was requested.
         replicas: i32,
-        /// By partition number.
+        /// Partition states by partition index.
         partitions: Vec<Option<String>>,
         /// Remote states by partition number.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -127,16 +127,16 @@ pub enum Record {
         /// The KafkaMirror that it belongs to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mirror: Option<String>,
-        /// What it follows there.
+        /// The source topic that it mirrors.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         origin: Option<String>,
     },
-    /// A topic that is no longer there.
+    /// The removal of a topic.
     TopicGone {
         /// Topic id.
         id: Uuid,
     },
-    /// A topic that went without its deletion being recorded; what is known of it stays.
+    /// A topic that disappeared without a recorded deletion. Its metadata is kept.
     TopicMissing {
         /// Topic id.
         id: Uuid,
@@ -144,14 +144,14 @@ pub enum Record {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         deleted: bool,
     },
-    /// The broker epoch of the life that wrote this.
+    /// The broker epoch of the incarnation that wrote the file.
     BrokerEpoch {
-        /// leaseTransitions.
+        /// The Lease's `leaseTransitions`.
         epoch: i32,
     },
     /// The end of a write.
     Written {
-        /// Higher than that of each write before.
+        /// The sequence number, which increases with each write.
         number: u64,
     },
 }
@@ -162,33 +162,33 @@ struct Header {
     generation: String,
 }
 
-/// What was read.
+/// The content of a cache file.
 #[derive(Debug, Default)]
 pub struct Content {
-    /// Of the data directory when it was written; none where there was no file.
+    /// The data directory's generation when the file was written; `None` if there was no file.
     pub generation: Option<Generation>,
-    /// Number of the last whole write.
+    /// Sequence number of the last complete write.
     pub number: u64,
-    /// Oldest first.
+    /// The records, oldest first.
     pub records: Vec<Record>,
 }
 
-/// The file, as far as it was written in this life.
+/// A cache file, with this incarnation's write position.
 #[derive(Debug)]
 pub struct File {
     path: PathBuf,
     generation: Generation,
     open: Option<fs::File>,
-    /// Bytes of the last whole write, and in all.
+    /// Size in bytes after the last rewrite. `length` is the current size.
     whole: u64,
     length: u64,
 }
 
 impl File {
-    /// Reads the file at `path`; none is an empty one.
+    /// Reads the file at `path`. A missing file counts as empty.
     ///
     /// # Errors
-    /// It is there and cannot be read, or is of an unknown format.
+    /// The file is unreadable or has an unknown format.
     pub fn open(path: PathBuf, generation: Generation) -> Result<(File, Content), FileError> {
         let content = match fs::File::open(&path) {
             Ok(file) => read(&path, file)?,
@@ -198,21 +198,21 @@ impl File {
         Ok((File { path, generation, open: None, whole: 0, length: 0 }, content))
     }
 
-    /// From here on what is appended fails as it does in that file.
+    /// Redirects appends to `as_in`, so that they fail like writes to that file.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, as_in: &str) {
         self.open = Some(OpenOptions::new().write(true).open(as_in).unwrap());
     }
 
-    /// Whether more than half of a file that is not small is superseded.
+    /// Returns whether the file has doubled since its last rewrite and is large enough to compact.
     pub fn is_mostly_old(&self) -> bool {
         self.length > SMALL.max(self.whole.saturating_mul(2))
     }
 
-    /// Adds records; `durable`: they are on the disk when this ends.
+    /// Appends records, and syncs them if `durable` is set.
     ///
     /// # Errors
-    /// The operating system refused; what is in the file now is unknown.
+    /// An I/O operation failed. The file's content is then unknown.
     pub fn append(&mut self, records: &[Record], durable: bool) -> Result<(), FileError> {
         let Some(file) = &mut self.open else {
             return Err(failed("append to", &self.path)(io::ErrorKind::NotFound.into()));
@@ -229,15 +229,15 @@ impl File {
         Ok(())
     }
 
-    /// Puts a file with these records in the place of the old one; what a crash leaves is one of the two.
+    /// Atomically replaces the file with one that has these records.
     ///
     /// # Errors
-    /// The operating system refused; the old file is still there.
+    /// An I/O operation failed. The old file is still in place.
     pub fn replace(&mut self, records: impl Iterator<Item = Record>) -> Result<(), FileError> {
         self.open = None;
         let draft = self.path.with_extension("new");
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&draft);
-        let mut out = BufWriter::new(file.map_err(failed("make", &draft))?);
+        let mut out = BufWriter::new(file.map_err(failed("create", &draft))?);
         let mut written = 0;
         let mut put = |bytes: &[u8]| {
             written += length(bytes);
@@ -256,14 +256,14 @@ impl File {
         if let Some(folder) = self.path.parent() {
             fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync", folder))?;
         }
-        // The descriptor goes on at the end of what was written.
+        // The descriptor is positioned at the end, ready for appends.
         self.open = Some(file);
         (self.whole, self.length) = (written, written);
         Ok(())
     }
 }
 
-/// Adds a line to `out`, in place: thousands are written when a broker dies.
+/// Appends a line to `out` without a temporary buffer, because thousands are written when a broker dies.
 fn line(out: &mut Vec<u8>, value: &impl Serialize) -> io::Result<()> {
     let begin = out.len();
     out.extend_from_slice(b"00000000 ");
@@ -286,7 +286,7 @@ fn read(path: &Path, file: fs::File) -> Result<Content, FileError> {
             return Ok(content);
         }
         let Some(json) = checked(&bytes) else {
-            warn!(path = %path.display(), records = content.records.len(), "the end of the file is damaged and left out");
+            warn!(path = %path.display(), records = content.records.len(), "ignoring the corrupt end of the metadata cache");
             return Ok(content);
         };
         if content.generation.is_none() {
@@ -302,12 +302,12 @@ fn read(path: &Path, file: fs::File) -> Result<Content, FileError> {
                 record => content.records.push(record),
             }
         } else {
-            warn!(path = %path.display(), "a record that cannot be read is left out");
+            warn!(path = %path.display(), "skipping an unreadable record in the metadata cache");
         }
     }
 }
 
-/// The JSON of a whole line whose checksum is right.
+/// Returns the JSON of a line if the line is complete and its checksum matches.
 fn checked(line: &[u8]) -> Option<&[u8]> {
     let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(9)?;
     let sum = std::str::from_utf8(sum).ok()?.strip_suffix(' ')?;
@@ -324,14 +324,14 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileEr
 }
 
 impl Record {
-    /// The cluster's id and settings.
+    /// Builds the record for the cluster's ID and configuration.
     pub fn cluster(image: &ClusterImage) -> Record {
         let Settings { all, own, groups, .. } = image.settings.as_ref().clone();
         let authorization = image.users.authorization.as_deref().cloned();
         Record::Cluster { id: image.cluster_id.to_string(), settings: all, own, groups, authorization }
     }
 
-    /// A broker.
+    /// Builds the record for a broker.
     pub fn of_broker(id: i32, broker: &BrokerInfo) -> Record {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         Record::Broker {
@@ -345,7 +345,7 @@ impl Record {
         }
     }
 
-    /// A topic.
+    /// Builds the record for a topic.
     pub fn of_topic(topic: &Topic) -> Record {
         Record::Topic {
             id: topic.id,
@@ -363,7 +363,8 @@ impl Record {
         }
     }
 
-    /// The broker of a record about one. It is not known whether it still works; until it is, clients may try.
+    /// Returns the broker if this is a broker record. Its liveness is unknown, so it counts as alive and
+    /// clients may try it.
     pub fn broker(&self) -> Option<BrokerInfo> {
         let Record::Broker { host, port, rack, features, pod_ip, internal, .. } = self else { return None };
         let text = |text: &Option<String>| text.as_deref().map(Arc::from);
@@ -380,7 +381,7 @@ impl Record {
         })
     }
 
-    /// The topic of a record about one.
+    /// Returns the topic if this is a topic record.
     pub fn topic(&self) -> Option<Topic> {
         let Record::Topic { id, name, config, replicas, partitions, remote, mirror, origin } = self else {
             return None;

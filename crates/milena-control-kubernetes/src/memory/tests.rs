@@ -83,7 +83,7 @@ fn a_new_life_knows_what_the_last_one_saw() {
     let again = open(&dir);
     assert_eq!(again.broker_epoch(), 7);
     let key = PartitionKey { topic_id: second.topic("a").unwrap().id, partition: 0 };
-    assert_eq!(again.led().get(&key), Some(&2), "it led there, whether or not records came");
+    assert_eq!(again.led().get(&key), Some(&2), "it led in that epoch, even without records");
     let known = again.resume().unwrap();
     assert!(known.from_memory);
     assert_eq!(known.topics, second.topics);
@@ -91,7 +91,7 @@ fn a_new_life_knows_what_the_last_one_saw() {
     assert_eq!(known.cluster_id, second.cluster_id);
 }
 
-/// Others may not be there yet whose disks have what this broker only knows of.
+/// The brokers that host these topics may not have joined the new cluster yet.
 #[test]
 fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     let dir = tempfile::tempdir().unwrap();
@@ -105,14 +105,14 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
         all.sort_by_key(|topic| topic.id);
         all
     };
-    // In the same cluster a topic that this broker does not host is nothing to it once it is gone.
+    // Within one cluster, a broker forgets a vanished topic that it does not host.
     memory.remember(&image(&topics[..1]));
     assert_eq!(missing(&memory), []);
     memory.remember(&image(&topics));
     let mut moved = ClusterImage { cluster_id: Arc::from("another"), ..image(&[]) };
     memory.remember(&moved);
     assert_eq!(missing(&memory), topics);
-    // One is made anew under its name, the other gets its id back.
+    // One topic is re-created under its name, and the other is adopted with its ID.
     let anew = topic(3, "a", &[Some(state(0, 0))]);
     moved.put_topic(anew);
     moved.put_topic(topics[1].clone());
@@ -159,7 +159,7 @@ fn a_log_that_may_have_lost_records_resumes_nothing() {
     let mut again = Memory::open(vec![Home::file(dir.path().join("memory"))], 0, LOST).unwrap();
     assert!(again.resume().is_none());
     assert_eq!(again.broker_epoch(), 7);
-    // What it knows of epochs still holds.
+    // The cached epochs are still enforced.
     let shown = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
     assert_eq!(shown.topic("a").unwrap().partitions, [None]);
 }
@@ -173,7 +173,7 @@ fn an_older_state_is_not_acted_on_until_a_newer_one_comes() {
     for _ in 0..2 {
         let shown = memory.remember(&restored);
         assert_eq!(shown.topic("a").unwrap().partitions, [None, Some(state(1, 2))]);
-        // Across lives, too; what is remembered is the newest.
+        // The cache keeps the newest state across restarts.
         memory = open(&dir);
         let known = memory.resume().unwrap();
         assert_eq!(known.topic("a").unwrap().partitions, [Some(state(5, 8)), Some(state(1, 2))]);
@@ -190,13 +190,14 @@ fn what_is_older_is_told_until_a_newer_state_comes() {
     let key = PartitionKey { topic_id: id, partition: 0 };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(1, 1))])]));
     assert!(memory.older().is_empty());
-    // A higher leader epoch alone is no sign of a newer state: another broker went on from an older one.
+    // A higher leader epoch alone does not make a state newer: another broker may have continued from an
+    // older state.
     for (leader_epoch, partition_epoch) in [(5, 7), (6, 7), (6, 8), (4, 9)] {
         let shown =
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
         assert_eq!((shown.older, memory.older()), (1, Offline::named([key].into())));
     }
-    // While it is held there is nothing to be shown, and nothing is forgotten.
+    // A held partition has no visible state, but its cached state is kept.
     let shown = memory.remember(&image(&[topic(1, "a", &[None, None])]));
     assert_eq!((shown.older, shown.topic("a").unwrap().partition(0)), (1, None));
     assert_eq!(memory.shared().load().state(&key), Some(&state(5, 8)));
@@ -216,11 +217,11 @@ fn what_a_backup_lacks_is_remembered_until_its_deletion_is_recorded() {
         memory.shared().load().state(&PartitionKey { topic_id: id, partition }).cloned()
     };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(2, 2))])]));
-    // A partition that was added since.
+    // The backup lacks a partition that was added later.
     let shown = memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
     assert_eq!(shown.topic("a").unwrap().partition_count(), 1);
     assert_eq!((of(&memory, 1), shown.older), (Some(state(2, 2)), 0));
-    // The topic itself.
+    // The backup lacks the whole topic.
     for _ in 0..2 {
         assert!(memory.remember(&image(&[])).topic("a").is_none());
         assert_eq!((of(&memory, 0), of(&memory, 1)), (Some(state(5, 8)), Some(state(2, 2))));
@@ -262,7 +263,7 @@ fn the_file_stays_in_proportion_to_what_is_known() {
     assert_eq!(open(&dir).resume().unwrap().topic("a").unwrap().partitions, [Some(state(599, 599))]);
 }
 
-/// A topic of another broker.
+/// Returns a topic that is hosted on another broker.
 fn elsewhere(number: u128, name: &str, leader_epoch: i32) -> Arc<Topic> {
     let text = format!(
         "replicas=9 leader=9 leaderEpoch={leader_epoch} partitionEpoch={leader_epoch} isr=9.0000000a-0 elr="
@@ -277,13 +278,13 @@ fn what_cannot_be_written_is_not_acted_on_until_it_can() {
     let mut memory = at(path.clone()).unwrap();
     let seen = image(&[topic(1, "a", &[Some(state(1, 1))]), elsewhere(2, "b", 1)]);
     let shown = memory.remember(&seen);
-    assert_eq!(shown.topic("a").unwrap().partitions, [None], "nothing is remembered of it");
-    assert_eq!(shown.topic("b"), seen.topic("b"), "what others have is shown");
+    assert_eq!(shown.topic("a").unwrap().partitions, [None], "no state is cached for it");
+    assert_eq!(shown.topic("b"), seen.topic("b"), "other brokers' topics are published");
     assert!(memory.behind().load(Ordering::Acquire));
-    // As soon as it can be, everything is written.
+    // The first successful write stores everything.
     fs::create_dir(dir.path().join("gone")).unwrap();
     memory.remember_epoch(3);
-    assert!(memory.behind().load(Ordering::Acquire), "the picture is still missing");
+    assert!(memory.behind().load(Ordering::Acquire), "the image is still missing");
     assert_eq!(memory.remember(&seen).topics, seen.topics);
     assert!(!memory.behind().load(Ordering::Acquire));
     let again = at(path).unwrap();
@@ -296,7 +297,7 @@ fn a_file_that_fails_holds_this_brokers_partitions_where_they_are() {
     let mut memory = open(&dir);
     let first = image(&[topic(1, "a", &[Some(state(1, 1)), Some(state(5, 5))]), elsewhere(2, "b", 1)]);
     memory.remember(&first);
-    // The file takes nothing more, and no other can be put in its place.
+    // Both appending to the file and replacing it fail.
     memory.copies.let_writes_fail(0);
     fs::create_dir(dir.path().join("memory.new")).unwrap();
     let second = image(&[
@@ -311,8 +312,8 @@ fn a_file_that_fails_holds_this_brokers_partitions_where_they_are() {
         assert_eq!(shown.topic("b"), second.topic("b"));
         assert!(memory.behind().load(Ordering::Acquire));
     }
-    assert!(memory.remember(&image(&[])).topics.is_empty(), "what is gone makes room");
-    // What is on the disk is what was acted on.
+    assert!(memory.remember(&image(&[])).topics.is_empty(), "deletions still apply, to free disk space");
+    // The disk has the states that the broker acted on.
     assert_eq!(open(&dir).resume().unwrap().topics, first.topics);
     fs::remove_dir(dir.path().join("memory.new")).unwrap();
     assert_eq!(memory.remember(&second).topics, second.topics);
@@ -330,7 +331,8 @@ fn another_format_is_told_apart() {
     assert!(error.to_string().contains("format 2"), "{error}");
 }
 
-/// A file that is nearly right: it is read as far as it is right, or refused by name, and can be written again.
+/// A mutated file is read as far as it is valid, or rejected with its path in the error, and can be written
+/// again.
 #[test]
 fn a_file_that_is_nearly_right_is_read_as_far_as_it_is() {
     let dir = tempfile::tempdir().unwrap();
@@ -343,7 +345,7 @@ fn a_file_that_is_nearly_right_is_read_as_far_as_it_is() {
     mutate::cases(300, 300, |random| {
         let mut bytes = mutate::mutate(random, &whole);
         if random.below(2) == 0 {
-            // With checksums that are right.
+            // Recompute the checksums.
             let lines = bytes.split(|byte| *byte == b'\n').filter(|line| line.len() > 9);
             let checked = lines.flat_map(|line| {
                 let json = &line[9..];
@@ -368,7 +370,7 @@ fn a_file_that_is_nearly_right_is_read_as_far_as_it_is() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever a crash leaves of the end of the file, what was there before it is found again.
+    /// Records before a torn tail are always recovered.
     #[test]
     fn a_damaged_end_costs_the_end_alone(cut in 0usize..200, junk in proptest::collection::vec(any::<u8>(), 0..40)) {
         let dir = tempfile::tempdir().unwrap();
@@ -380,7 +382,7 @@ proptest! {
         let second = image(&[topic(1, "a", &[Some(state(2, 2))])]);
         memory.remember(&second);
         let length = fs::metadata(&path).unwrap().len();
-        // The last record is the write's number; what was written is before it.
+        // The last record is the sequence number, and the data precedes it.
         let content = fs::read(&path).unwrap();
         let number = content.trim_ascii_end().iter().rposition(|byte| *byte == b'\n').unwrap() + 1;
         let stated = u64::try_from(number).unwrap();

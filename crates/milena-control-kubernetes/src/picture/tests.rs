@@ -9,7 +9,7 @@ const ID: &str = "11111111-2222-3333-4444-555555555555";
 const OTHER: &str = "66666666-2222-3333-4444-555555555555";
 const STATE: &str = "replicas=0 leader=0 leaderEpoch=1 partitionEpoch=1 isr=0.0000000a-0 elr=";
 
-/// A picture of broker 0 of cluster `demo`, and its clock.
+/// The image builder of broker 0 in cluster `demo`, and its clock.
 struct Scene {
     picture: Picture,
     now: Instant,
@@ -38,7 +38,7 @@ impl Scene {
         self.take(Change::Lease(ObjectChange::Applied(Box::new(lease(broker, Some("holder"), second)))));
     }
 
-    /// A second goes by in which these brokers renew.
+    /// Advances the clock by one second, in which these brokers renew.
     fn second(&mut self, renewing: &[i32]) {
         self.now += Duration::from_secs(1);
         for broker in renewing {
@@ -66,7 +66,7 @@ impl Scene {
     }
 }
 
-/// With a key of that digit alone.
+/// Returns an endpoint whose key repeats `digit`.
 fn endpoint(digit: char) -> Endpoint {
     Endpoint { port: 9091, key: digit.to_string().repeat(64).parse().unwrap() }
 }
@@ -177,7 +177,7 @@ fn a_picture_is_complete_when_every_kind_was_listed() {
         scene.take(list);
     }
     assert!(scene.picture.is_complete());
-    // Once it was, a broken watch does not take it back.
+    // A failed watch does not make the image incomplete again.
     scene.take(Change::Lease(ObjectChange::Broken));
     assert!(scene.picture.is_complete());
 }
@@ -212,7 +212,7 @@ fn no_broker_is_dead_because_the_api_server_is_away() {
         scene.second(&[]);
         assert_eq!(scene.alive(), [0, 1, 2]);
     }
-    // It is back, and others are a little later than this broker.
+    // The API server is back, and the other brokers renew slightly later than this one.
     scene.second(&[0]);
     assert_eq!(scene.alive(), [0, 1, 2]);
     // One of them does not come back.
@@ -288,7 +288,7 @@ fn topics_come_and_go_with_their_objects() {
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID])))));
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", ID)))));
     assert!(scene.picture.image().topic("orders").is_some());
-    // Made anew while the watch was broken: the old one is gone, the new one has no partitions yet.
+    // Re-created while the watch was down: the old topic is gone, and the new one has no partitions yet.
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", OTHER)))));
     assert!(scene.picture.image().topic("orders").is_none());
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID, OTHER])))));
@@ -331,7 +331,7 @@ fn a_broker_that_the_operator_believes_dead_is_dead_until_it_renews() {
     let mut noted = lease(1, Some("holder"), 1);
     noted.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "7".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(noted.clone()))));
-    assert_eq!(scene.alive(), [0, 1], "of another broker epoch");
+    assert_eq!(scene.alive(), [0, 1], "the mark is for another broker epoch");
     noted.annotations_mut().insert(names::BELIEVED_DEAD.to_owned(), "1".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(noted))));
     assert_eq!(scene.alive(), [0]);
@@ -372,7 +372,7 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         (broker.internal, broker.operator, broker.features.clone())
     };
     assert_eq!(seen(&told), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
-    // It leaves what it does not know.
+    // The old release keeps annotations that it does not know.
     told.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&told), (None, None, Features::default()));
 }
@@ -414,11 +414,11 @@ fn without_renewals_a_broker_lives_until_its_lease_says_otherwise() {
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(marked))));
     assert_eq!(scene.alive(), [0, 2]);
     scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1, 2], "one write is all that is seen of its return");
+    assert_eq!(scene.alive(), [0, 1, 2], "a single write revives it");
     // An operator of an earlier release is back.
     judged_by_operator(&mut scene, "False");
     scene.second(&[0, 1]);
-    assert_eq!(scene.alive(), [0, 1, 2], "the wait begins anew");
+    assert_eq!(scene.alive(), [0, 1, 2], "the expiry timer restarts");
     (0..3).for_each(|_| scene.second(&[0, 1]));
     assert_eq!(scene.alive(), [0, 1]);
 }

@@ -1,8 +1,10 @@
-//! The Leases of a cluster's brokers, without their renewals: sent to every broker, those would grow with the square of the brokers.
+//! Watches the brokers' Leases without their renewals, whose traffic would grow with the square of the broker
+//! count.
 //!
-//! A write that says nothing new has a label, which this watch leaves out; the operator sees them all, and marks the Leases of the
-//! dead. An operator of version 0.1.0 leaves the label on when it does: until the KafkaCluster says that a later one works, everything is
-//! watched. Brokers of that version set no label and watch everything, as they always did.
+//! A plain renewal carries a label that this watch excludes. The operator sees all writes and marks the
+//! Leases of dead brokers. Operator 0.1.0 leaves the label on when it does so, and therefore all writes are
+//! watched until the KafkaCluster shows that a later operator is running. Brokers of version 0.1.0 set no
+//! label and watch all writes.
 
 use std::time::Duration;
 
@@ -24,26 +26,26 @@ use super::{
     Events, ObjectChange, events,
 };
 
-/// Wait after a list that failed.
+/// Delay before a failed list is retried.
 const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Whether the operator of that cluster is one whose word on dead brokers reaches a watch without renewals.
+/// Returns whether the cluster's operator marks dead brokers in a way that a watch without renewals receives.
 pub fn operator_judges(cluster: &KafkaCluster) -> bool {
-    // Earlier ones drop that condition with their first status.
+    // Earlier operators drop this condition with their first status update.
     members::are_known(cluster)
 }
 
-/// Begins watches of Leases. A clone is the same thing.
+/// Starts Lease watches. Clones share their state.
 #[derive(Clone)]
 pub struct Leases {
     api: Api<Guarded<Lease>>,
     of_cluster: String,
-    /// None before the KafkaCluster was looked for.
+    /// The last result of [`operator_judges`]; `None` before the first KafkaCluster event.
     operator_judges: watch::Sender<Option<bool>>,
 }
 
 impl Leases {
-    /// Of the cluster of the broker in that place.
+    /// Creates the watcher for this broker's cluster.
     pub fn new(client: &Client, place: &Place) -> Leases {
         Leases {
             api: Api::namespaced(client.clone(), &place.namespace),
@@ -52,7 +54,7 @@ impl Leases {
         }
     }
 
-    /// Takes from the KafkaCluster what is to be watched.
+    /// Decides from the KafkaCluster whether renewals must be watched.
     pub fn note_cluster(&self, change: &ObjectChange<KafkaCluster>) {
         self.operator_judges.send_if_modified(|before| {
             let now = match change {
@@ -63,7 +65,7 @@ impl Leases {
         });
     }
 
-    /// One watch, which ends when another kind is needed.
+    /// Starts a watch, which ends when the label selector has to change.
     pub fn events(&self) -> Events<Lease> {
         stream::once(self.clone().begin()).flatten().boxed()
     }
@@ -88,19 +90,19 @@ impl Leases {
         events.take_until(Box::pin(is_over)).boxed()
     }
 
-    /// What an event among the Leases without the label means for all.
+    /// Translates an event of the filtered watch into events about all Leases.
     async fn widen(
         self,
         event: watcher::Result<Event<Guarded<Lease>>>,
     ) -> Vec<watcher::Result<Event<Guarded<Lease>>>> {
         match event {
             Ok(Event::Init | Event::InitApply(_)) => Vec::new(),
-            // The watch goes on from before this list, so it misses nothing after it.
+            // The watch resumes from a version before this list, so it misses no later change.
             Ok(Event::InitDone) => {
                 let all = self.list_all().await.into_iter().map(Event::InitApply);
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()
             }
-            // It has got the label. A broker whose Lease was deleted indeed makes another.
+            // The Lease only got the renewal label. If it was really deleted, its broker re-creates it.
             Ok(Event::Delete(Guarded(Ok(lease)))) if !record::says_gone(&lease) => Vec::new(),
             event => vec![event],
         }
@@ -110,7 +112,7 @@ impl Leases {
         loop {
             match self.api.list(&ListParams::default().labels(&self.of_cluster)).await {
                 Ok(all) => return all.items,
-                Err(error) => debug!(%error, "Leases cannot be listed; trying again"),
+                Err(error) => debug!(%error, "failed to list Leases; retrying"),
             }
             sleep(LIST_RETRY_DELAY).await;
         }

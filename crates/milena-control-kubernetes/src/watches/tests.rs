@@ -43,13 +43,13 @@ fn what_goes_with_its_definition_stays_as_it_was() {
         vec![Event::Init, Event::InitApply(topic("a")), Event::InitApply(topic("b")), Event::InitDone];
     assert_eq!(seen(&mut objects, first), ["applied a", "applied b", "listed"]);
     assert!(seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b"))]).is_empty());
-    assert!(objects.settle(None).is_empty() && objects.doubted_until.is_some(), "it is asked again");
+    assert!(objects.settle(None).is_empty() && objects.doubted_until.is_some(), "the check is repeated");
     assert!(objects.settle(Some(false)).is_empty() && objects.doubted_until.is_none());
-    // The definition is back, and one of the objects.
+    // The CRD is back, and so is one of the objects.
     let again = vec![Event::Init, Event::InitApply(topic("a")), Event::InitDone];
     assert_eq!(seen(&mut objects, again), ["applied a", "listed"]);
-    assert!(objects.settle(Some(true)).is_empty(), "the other may be made again in a moment");
-    // One that is deleted by somebody is gone, unless it is there again by then.
+    assert!(objects.settle(Some(true)).is_empty(), "the other object may be re-created soon");
+    // A deliberate deletion is reported, unless the object is re-created before the check.
     seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b")), Event::Apply(topic("a"))]);
     assert_eq!(objects.settle(Some(true)).into_iter().map(show).collect::<Vec<_>>(), ["gone b"]);
 }

@@ -1,4 +1,4 @@
-//! What the simulation does not come by.
+//! Cases that the simulation does not reach.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,8 @@ use crate::{
     tier::{CHUNK_BYTES, Keeper, LocalLog, Located, Origin, TierError, Wanted, plan},
 };
 
-/// A leader with so many sealed segments of two records, each of the time of its offset and one of three keys.
+/// Returns a leader with `segments` sealed segments of 2 records each. A record's timestamp is its offset,
+/// and there are 3 keys.
 fn filled(bucket: &Bucket, epoch: i32, segments: i64) -> (Arc<Node>, Keeper) {
     let node = Node::new(bucket, &policy().log);
     let keeper = node.lead(epoch);
@@ -66,7 +67,7 @@ async fn records_that_a_shorter_log_has_written_over_are_set_aside() {
     let bucket = Bucket::in_memory();
     let (_first, mut keeper) = filled(&bucket, 1, 3);
     settle(&mut keeper, &policy()).await;
-    // It had three of the six records when it was elected, and has taken another since.
+    // The second leader had 3 of the 6 records when it was elected, and has appended another since.
     let second = Node::new(&bucket, &policy().log);
     second.lead(1);
     fill(&second, 1);
@@ -195,7 +196,7 @@ async fn small_segments_are_merged_once_no_moment_needs_them() {
     assert_eq!((before.len(), node.consume(1).await), (18, before));
 }
 
-/// So many chunks in one object.
+/// Returns a leader with one object of `chunks` chunks.
 async fn large(bucket: &Bucket, chunks: usize) -> Arc<Node> {
     let (node, mut keeper) = filled(bucket, 0, 0);
     let value = vec![7; CHUNK_BYTES / 4 - 100];
@@ -271,7 +272,7 @@ async fn damage_at_any_byte_of_an_object_serves_no_wrong_record() {
         bad[at] ^= 0x10;
         bucket.put(&name, bad.into()).await.unwrap();
         match node.archived.newest_record(&manifest, 0..2, 0).await {
-            // Nothing covers a batch's leader epoch, here as on disk.
+            // No checksum covers a batch's leader epoch, as in a local log.
             Ok(found) => {
                 assert_eq!(found.map(|found| (found.offset, found.timestamp)), Some((1, 1)), "byte {at}")
             }

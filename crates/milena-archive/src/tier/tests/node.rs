@@ -1,4 +1,4 @@
-//! One replica with its broker's part of tiered storage, and a consumer of it.
+//! A test replica with its broker's tiered storage, and a consumer for it.
 
 use std::sync::{
     Arc,
@@ -20,13 +20,13 @@ use crate::{
 };
 
 pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
-/// In place of a leader epoch: it leads in none.
+/// The value of `Node::epoch` for a replica that does not lead.
 pub const FOLLOWS: i32 = -1;
 
 /// Offset, key and value.
 pub type Record = (i64, Vec<u8>, Option<Vec<u8>>);
 
-/// Keeps nothing on disk that the bucket has, and everything there.
+/// Returns a policy with no local retention and unlimited retention in the bucket.
 pub fn policy() -> Policy {
     Policy {
         log: LogConfig { retention_ms: -1, ..LogConfig::default() },
@@ -48,7 +48,7 @@ pub fn policy() -> Policy {
     }
 }
 
-/// One record at that time; with a producer, as part of its transaction.
+/// Returns a batch with one record, which is transactional if `producer` is given.
 pub fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i64>) -> Bytes {
     let mut builder = match producer {
         Some(id) => BatchBuilder::new(0).producer(id, 0, 0).transactional(),
@@ -58,7 +58,7 @@ pub fn batch(time_ms: i64, key: &[u8], value: Option<&[u8]>, producer: Option<i6
     builder.build().unwrap()
 }
 
-/// The end of a producer's transaction.
+/// Returns the marker that ends a producer's transaction.
 pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
     let mut builder = BatchBuilder::new(0).producer(producer, 0, -1).transactional().control();
     builder.append(time_ms, Some(&[0, 0, 0, u8::from(commit)]), Some(&[0; 6]), &[]).unwrap();
@@ -68,7 +68,7 @@ pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
 pub struct Node {
     pub log: Mutex<Log>,
     pub archived: Arc<ArchivedLog>,
-    /// The leader epoch in which it believes to lead.
+    /// The leader epoch in which it believes that it leads.
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
     pub remote: Mutex<RemoteTracker>,
@@ -92,7 +92,7 @@ impl Node {
         })
     }
 
-    /// Begins to lead.
+    /// Becomes the leader.
     pub fn lead(self: &Arc<Self>, epoch: i32) -> Keeper {
         self.epoch.store(epoch, SeqCst);
         self.log.lock().assign_epoch(epoch).unwrap();
@@ -100,13 +100,13 @@ impl Node {
         Keeper::new(self.archived.clone(), self.clone(), epoch)
     }
 
-    /// Appends as the leader, and answers the offset.
+    /// Appends as the leader, and returns the offset.
     pub fn append(&self, batch: &[u8]) -> i64 {
         let batch = Batch::parse(batch).unwrap();
         self.log.lock().append(&batch, Origin::Replication, self.epoch.load(SeqCst), 0).unwrap().base_offset
     }
 
-    /// All that it has is committed.
+    /// Advances the high watermark to the log end.
     pub fn commit(&self) {
         self.high_watermark.store(self.reader().log_end_offset(), SeqCst);
     }
@@ -153,7 +153,7 @@ impl Node {
         self.archived.manifest().map(|(_, manifest)| manifest)
     }
 
-    /// The first offset that a consumer finds.
+    /// Returns the first offset that is visible to consumers.
     pub fn start(&self) -> i64 {
         let (manifest, local_start) = (self.manifest().unwrap(), self.reader().log_start_offset());
         match manifest.segments.is_empty() {
@@ -162,7 +162,7 @@ impl Node {
         }
     }
 
-    /// What a consumer of committed records reads, in fetches of so many bytes.
+    /// Reads all records as a `read_committed` consumer, in fetches of `max_bytes`.
     pub async fn consume(&self, max_bytes: usize) -> Vec<Record> {
         let (reader, up_to) = (self.reader(), self.stable_end());
         let (mut offset, mut records, mut waits) = (self.start(), Vec::new(), 0);
@@ -193,7 +193,7 @@ impl Node {
     }
 }
 
-/// Does with one answer what Kafka's consumer does, and answers where the next fetch begins.
+/// Processes one fetch response as Kafka's consumer does, and returns the next fetch offset.
 fn take_committed(bytes: &[u8], mut listed: Vec<(i64, i64)>, from: i64, records: &mut Vec<Record>) -> i64 {
     let (mut aborting, mut next) = (Vec::new(), from);
     for batch in Batches::new(bytes).map(Result::unwrap) {
@@ -275,5 +275,5 @@ pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
             Err(error) => panic!("{error}"),
         }
     }
-    panic!("the keeper never comes to rest");
+    panic!("the keeper never becomes idle");
 }

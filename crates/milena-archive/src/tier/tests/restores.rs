@@ -506,7 +506,7 @@ impl Simulation {
             let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
             let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
             if world.random.random_ratio(1, 10) {
-                // Another broker has the turn.
+                // Another broker takes over the restore points.
                 points = RestorePoints::new(bucket.clone());
             }
             drop(world);

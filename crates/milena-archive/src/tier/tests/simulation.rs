@@ -1,6 +1,7 @@
-//! Three replicas of a partition and a bucket of whose requests half fail, some after they were carried out. Leaders are replaced and
-//! go on as if they were not, keepers die in the middle of a request, all disks are lost. One seed is one run:
-//! `MILENA_SEEDS=17..18` repeats it, and a wider range tries more.
+//! Simulates three replicas of a partition and a bucket on which half of the requests fail, some after taking
+//! effect. Deposed leaders keep running, keepers die in the middle of a request, and all disks are lost.
+//!
+//! Each seed is one run. `MILENA_SEEDS=17..18` repeats a run, and a wider range tries more.
 
 use std::{
     collections::BTreeMap,
@@ -20,14 +21,14 @@ use crate::{
 
 const STEPS: usize = 400;
 const FAILING_PERCENT: u32 = 50;
-/// Longer than any pause before a repeat: each look at a keeper is one more attempt, whatever the pause was.
+/// Longer than any retry delay, so that each poll of a keeper is one more attempt.
 const STEP: Duration = Duration::from_secs(7);
 
 struct Broker {
     node: Arc<Node>,
-    /// A round under way, which gives its keeper back.
+    /// The current round, which returns its keeper.
     round: Option<LocalBoxFuture<'static, Keeper>>,
-    /// It hears nothing of the others.
+    /// Whether it is partitioned from the other brokers.
     is_cut_off: bool,
 }
 
@@ -43,11 +44,11 @@ struct World {
     written: BTreeMap<i64, Record>,
     /// A transaction that is open, with its records.
     open: Option<(i64, Vec<Record>)>,
-    /// Up to where deletions were asked for, and up to where they were acknowledged.
+    /// The offsets up to which deletions were requested and acknowledged.
     deleted: (i64, i64),
-    /// The manifest at the last look.
+    /// The manifest at the last check.
     seen: Manifest,
-    /// How often the things happened without which a run shows nothing.
+    /// How often each event occurred that the simulation must cover.
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -115,7 +116,7 @@ impl World {
         self.brokers[number].round = Some(round.boxed_local());
     }
 
-    /// Followers take all that the leader has, and let go of what it has let go of.
+    /// Makes the followers copy the leader's records and log start offset.
     fn replicate(&self) {
         let leader = self.leader();
         leader.commit();
@@ -147,7 +148,8 @@ impl World {
         self.replicate();
     }
 
-    /// The leader is cut off, takes a record that it never acknowledges, and goes on; another one leads.
+    /// Isolates the leader, which appends a record that it never acknowledges and keeps running, and elects
+    /// another.
     fn replace_leader(&mut self) {
         let Some(next) = (0..3).find(|at| *at != self.leader && !self.brokers[*at].is_cut_off) else {
             return;
@@ -179,7 +181,8 @@ impl World {
         }
     }
 
-    /// What the bucket has not got is lost, and the partition goes on where that ends.
+    /// Replaces all disks. Records that are not in the bucket are lost, and the partition continues from the
+    /// manifest's end.
     async fn lose_all_disks(&mut self) {
         self.give_new_disks();
         (self.leader, self.epoch, self.open) = (0, self.epoch + 1, None);
@@ -212,7 +215,8 @@ impl World {
                     Keeper::new(node.archived.clone(), node.clone(), node.epoch.load(SeqCst)),
                 );
             }
-            // What a marker has decided is lost with it, if the bucket has the records and not the marker.
+            // Only without an open transaction: if the bucket has its records but not its marker, the outcome
+            // is lost.
             102 if self.open.is_none() => {
                 self.count("all disks were lost");
                 self.lose_all_disks().await;
@@ -232,7 +236,7 @@ impl World {
         }
     }
 
-    /// What holds at every moment.
+    /// Checks the invariants that hold after every step.
     async fn check_bucket(&mut self) {
         self.faults.set_percent(0);
         let Some((now, _)) = Manifest::read(&self.bucket, FOLDER).await.unwrap() else { return };
@@ -253,7 +257,7 @@ impl World {
             let local_start = broker.node.reader().log_start_offset();
             assert!(
                 local_start <= now.end().max(self.deleted.0),
-                "a disk has let go of what the bucket lacks"
+                "a replica deleted records that the bucket lacks"
             );
         }
         if let Some(shown) = self.leader().manifest().filter(|shown| shown.sequence > 0) {
@@ -276,10 +280,11 @@ impl World {
         listed.iter().filter_map(|entry| FOLDER.segment_of(&entry.name)).collect()
     }
 
-    /// The leader serves every record, or of each key the newest.
+    /// Checks that the leader serves every record, or the newest of each key if the topic is compacted.
     async fn check_records(&mut self) {
         let leader = self.leader();
-        // A round that has written the manifest and not heard so yet serves one whose objects stay for a while.
+        // Until its write is confirmed, the leader serves the previous manifest, whose objects remain only
+        // for the delete delay.
         if leader.manifest().is_none_or(|shown| shown.sequence != self.seen.sequence) {
             return;
         }
@@ -289,7 +294,7 @@ impl World {
             self.written.range(..leader.stable_end()).map(|(_, one)| one.clone()).collect();
         due.retain(|(offset, ..)| *offset >= leader.start());
         if !self.policy.log.cleanup_compact {
-            // A deletion that was not acknowledged may have taken its records from the disks alone.
+            // An unacknowledged deletion may have removed its records from the disks only.
             let is_sure = |(offset, ..): &&Record| *offset >= self.deleted.0;
             assert!(read.iter().all(|record| due.contains(record)), "{read:?} are not all among {due:?}");
             assert_eq!(
@@ -308,7 +313,7 @@ impl World {
         assert_eq!(state(&read), state(&due));
     }
 
-    /// Once the trouble is over the bucket has all records, and nothing else.
+    /// Ends all faults, and checks that the bucket then has all records and no other objects.
     async fn heal(&mut self) {
         self.end_transaction();
         (0..3).for_each(|number| self.let_follow(number));
@@ -323,7 +328,7 @@ impl World {
         self.check_bucket().await;
         self.check_records().await;
         assert_eq!(self.seen.end().max(self.deleted.0), leader.reader().log_end_offset());
-        assert_eq!(self.objects().await.len(), self.seen.segments.len(), "leftovers stay");
+        assert_eq!(self.objects().await.len(), self.seen.segments.len(), "orphaned objects remain");
     }
 }
 

@@ -130,7 +130,7 @@ fn a_renewal_takes_away_that_its_broker_is_believed_dead() {
 #[test]
 fn directories_that_a_later_life_did_not_have_are_told_by_the_epoch() {
     let lease = life("demo-1/a").first(4, owner(), Timestamp::UNIX_EPOCH);
-    assert_eq!(later_life(&lease, 4), None, "they were there in the last life");
+    assert_eq!(later_life(&lease, 4), None, "the last incarnation used these directories");
     assert_eq!(later_life(&lease, 3), Some(4));
     assert_eq!(later_life(&lease, 5), None, "etcd was restored");
     assert_eq!(later_life(&lease, 0), None, "a new disk has another id");
@@ -158,6 +158,6 @@ fn only_a_write_without_news_is_labelled_as_a_renewal() {
         lease
     };
     assert!(!is_renewal(write(&me, &noted(&renewed, names::ZONE), &serving)), "no broker has seen that");
-    assert!(is_renewal(write(&me, &noted(&first, names::ZONE), &serving)), "all have");
-    assert!(!is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)), "it lives after all");
+    assert!(is_renewal(write(&me, &noted(&first, names::ZONE), &serving)), "all brokers have seen that");
+    assert!(!is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)), "the broker is alive after all");
 }

@@ -1,4 +1,4 @@
-//! Several log directories, of which one fails, is lost, or was away.
+//! Tests with several log directories, one of which fails, is lost, or was offline.
 
 use std::path::Path;
 
@@ -25,12 +25,12 @@ impl Disks {
         self.path(number).join("last-known-state")
     }
 
-    /// What is remembered in one directory alone.
+    /// Returns the states cached in one directory.
     fn held(&self, number: usize) -> Vec<Option<PartitionState>> {
         at(self.file(number)).unwrap().resume().map_or(Vec::new(), |image| states(&image))
     }
 
-    /// A life of the broker.
+    /// Starts an incarnation of the broker.
     fn start(&self) -> (LogDirs, Memory) {
         let paths: Vec<PathBuf> = (0..self.count).map(|number| self.path(number)).collect();
         let dirs = LogDirs::open(&paths, Owner { cluster_id: None, node_id: 0 }).unwrap();
@@ -111,7 +111,7 @@ fn a_directory_that_was_away_takes_no_state_back() {
         memory.remember(&seen(&[(epoch, epoch), (1, 1)]));
     }
     drop((dirs, memory));
-    // Elsewhere less was written, and of the second partition something newer.
+    // The other copy has fewer writes, but a newer state of the second partition.
     fs::remove_file(disks.file(1)).unwrap();
     let mut alone = at(disks.file(1)).unwrap();
     alone.remember(&seen(&[(5, 5), (4, 4)]));
@@ -126,7 +126,7 @@ fn a_copy_that_fails_costs_its_directory_and_not_the_broker() {
         let (dirs, mut memory) = disks.start();
         memory.remember(&seen(&[(1, 1)]));
         assert!(!disks.file(2).exists(), "two are enough");
-        // Neither the file takes anything, nor can another be put in its place.
+        // Both appending to the file and replacing it fail.
         fs::remove_file(disks.file(failing)).unwrap();
         memory.copies.let_writes_be_refused(failing);
         let shown = memory.remember(&seen(&[(2, 2)]));
@@ -137,7 +137,7 @@ fn a_copy_that_fails_costs_its_directory_and_not_the_broker() {
             assert_eq!(disks.held(kept), [Some(state(2, 2))], "directory {kept}");
         }
         memory.remember(&seen(&[(3, 3)]));
-        assert!(!disks.file(failing).exists(), "what is out of service is not written to");
+        assert!(!disks.file(failing).exists(), "an offline directory is not written");
     }
 }
 

@@ -63,7 +63,7 @@ fn parse_errors_include_the_line() {
         ("kind: Kafka\n\tspec: {}".to_owned(), "f:2: found a tab character"),
         ("kind: Kafka\nspec: {}\nkind: KafkaTopic".to_owned(), "f:3: a second resource starts here"),
         ("kind: Kafka\nspec: [\n".to_owned(), "invalid YAML"),
-        ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u begins a letter"),
+        ("broker.id=1\nlog.dirs=C:\\users\\kafka".to_owned(), "f:2: \\u must be followed by 4 hex digits"),
         ("PK\u{3}\u{4}\0\0zip".to_owned(), "f: not a text file"),
         (format!("kind: &a0 Kafka\n{doubling}"), "expand beyond the limit"),
         (

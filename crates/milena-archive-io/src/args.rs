@@ -43,7 +43,14 @@ pub struct ObjectStorageArgs {
     pub copy_of: Option<Location>,
 
     /// Use the last restore point at or before this time, such as 'yesterday 14:30' or a time from milena backup list [default: the latest].
-    #[arg(long = "restore-point", alias = "moment", env = "MILENA_MOMENT", value_name = "TIME", requires = "origin", value_parser = milena_admin::typed::time)]
+    #[arg(
+        long = "restore-point",
+        alias = "moment",
+        env = "MILENA_MOMENT",
+        value_name = "TIME",
+        requires = "origin",
+        value_parser = milena_admin::typed::time
+    )]
     pub moment: Option<i64>,
 
     /// Restore only these topics, separated by commas; * is a wildcard.

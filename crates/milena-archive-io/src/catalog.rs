@@ -22,11 +22,11 @@ use milena_storage::clock::trusted_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
-use super::{RETRY_DELAYS, Storage, answer_restore_point, has_turn, now_ms, offsets};
+use super::{RETRY_DELAYS, Storage, answer_restore_point, now_ms, offsets, runs_cluster_tasks};
 use crate::Services;
 
 /// Interval between checks for changes, and between attempts after a failure.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// If no cut can be taken for this long, restore points are written without one, so that newer records can still be restored.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
 /// Timeout for a step that needs no request to the bucket.
@@ -50,8 +50,8 @@ pub(super) async fn keep(storage: &Storage, broker: &Services) {
             at.elapsed() >= config.backup_interval || has_changed(written)
         };
         let mut expires = storage.has_deleted_topics.swap(false, Ordering::AcqRel);
-        if !has_turn(node) {
-            (last, failing_since, *storage.missed_moment.lock(), expires) = (None, None, None, false);
+        if !runs_cluster_tasks(node) {
+            (last, failing_since, *storage.restore_point_error.lock(), expires) = (None, None, None, false);
         } else if last.as_ref().is_none_or(is_due) {
             let begun = Instant::now();
             let failure = write(storage, broker).await.err();
@@ -62,7 +62,7 @@ pub(super) async fn keep(storage: &Storage, broker: &Services) {
                 let is_overdue = failing_since.is_some_and(|since| since.elapsed() >= FALLBACK_DELAY);
                 is_written = is_overdue && write_without_cut(storage, broker).await.is_ok();
             }
-            *storage.missed_moment.lock() =
+            *storage.restore_point_error.lock() =
                 failure.map(|error| format!("no consistent restore point: {error}"));
             last = is_written.then(|| (begun, describe(&image, &config)));
             expires |= is_written;
@@ -75,8 +75,8 @@ pub(super) async fn keep(storage: &Storage, broker: &Services) {
             }
             expiry_failed = failure.is_some();
         }
-        sleep(config.backup_interval.min(LOOK_INTERVAL)).await;
-        if storage.missed_moment.lock().is_some() {
+        sleep(config.backup_interval.min(CHECK_INTERVAL)).await;
+        if storage.restore_point_error.lock().is_some() {
             sleep(delays.next().unwrap_or_default()).await;
         } else {
             delays = RETRY_DELAYS.build();

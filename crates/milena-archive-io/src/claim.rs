@@ -10,7 +10,7 @@ use std::{
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use milena_archive::{
     bucket::{Bucket, BucketError, Location},
-    catalog::{Beginning, Catalog, Claim, Filter, find_moment},
+    catalog::{Catalog, Claim, Filter, RestorePlan, find_restore_point},
 };
 use milena_control::{Lineage, cluster::Topic, private_file};
 use milena_crds::partition::Member;
@@ -27,7 +27,7 @@ use tracing::{debug, warn};
 use uuid::Uuid;
 
 use super::{
-    Claimed, RETRY_DELAYS, Storage, has_turn,
+    Claimed, RETRY_DELAYS, Storage, runs_cluster_tasks,
     tiering::check_prefix,
     tokens::{self, COPY_DELAY, RENEW_INTERVAL},
 };
@@ -50,7 +50,7 @@ const CHANGE_DELAY: Duration = Duration::from_millis(500);
 impl Storage {
     pub(super) fn take_claim(&self, claim: Claim) -> Result<(), String> {
         let open =
-            |beginning: &Beginning| Ok::<_, String>(self.ungated.at(&beginning.url.parse()?)?.read_only());
+            |beginning: &RestorePlan| Ok::<_, String>(self.ungated.at(&beginning.url.parse()?)?.read_only());
         let origin = claim.beginning.as_ref().map(open).transpose()?;
         self.claimed.send_replace(Some(Arc::new(Claimed { claim, origin })));
         Ok(())
@@ -96,7 +96,7 @@ pub(super) fn has_logs(node: &Node) -> bool {
 }
 
 /// Reads the claim to the prefix, or writes it if there is none, and adopts it if it belongs to this cluster.
-pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
+pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Claim, BucketError> {
     let (bucket, url) = (&storage.ungated, storage.ungated.location());
     let cluster_id = node.control.image().borrow().cluster_id.to_string();
     if cluster_id.is_empty() {
@@ -143,7 +143,7 @@ pub(super) async fn settle(storage: &Storage, node: &Node) -> Result<Claim, Buck
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
                     (Claim { uids: own.uids.clone(), incarnation, ..known }, None)
                 }
-                None => (Claim { beginning: plan_beginning(storage, node).await?, ..own.clone() }, None),
+                None => (Claim { beginning: plan_restore(storage, node).await?, ..own.clone() }, None),
             },
         };
         if version.is_none() {
@@ -196,14 +196,14 @@ fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), Buck
 
 /// Plans the restore of a new cluster. A cluster that has served clients is never restored, whatever its
 /// flags say.
-async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginning>, BucketError> {
+async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePlan>, BucketError> {
     let args = &storage.args;
     let me = Member { broker: node.id, generation: generation(&node.dirs) };
     let offsets = node.control.image().borrow().topic(OFFSETS_TOPIC).cloned();
     let has_served = has_logs(node) || offsets.is_some_and(|topic| !was_placed_on(&topic, me));
     let Some(url) = args.origin().filter(|_| !has_served) else { return Ok(None) };
     let origin = storage.ungated.at(url).map_err(BucketError::Denied)?.read_only();
-    let catalog_ms = find_moment(&origin, args.moment).await?;
+    let catalog_ms = find_restore_point(&origin, args.moment).await?;
     let filter = Filter { topics: &args.topics, excluded: &args.exclude_topics };
     let catalog = Catalog::read(&origin, catalog_ms).await?;
     let topics = catalog.choose(filter).map_err(BucketError::Denied)?;
@@ -211,13 +211,13 @@ async fn plan_beginning(storage: &Storage, node: &Node) -> Result<Option<Beginni
     if is_copy {
         Claim::check_unused(&storage.ungated).await?;
     }
-    let mut beginning = Beginning {
+    let mut beginning = RestorePlan {
         url: url.to_string(),
         is_copy,
         catalog_ms,
         until_ms: args.moment,
         topics,
-        ..Beginning::default()
+        ..RestorePlan::default()
     };
     beginning.verify(&catalog, &origin).await?;
     Ok(Some(beginning))
@@ -233,7 +233,7 @@ fn was_placed_on(topic: &Topic, me: Member) -> bool {
 /// cluster has taken the prefix.
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
-        let claim = settle(storage, node).await?;
+        let claim = acquire_claim(storage, node).await?;
         // After a crash or on an empty volume, nothing distinguishes this cluster from a backup with the current token.
         if let Some(claimant) = &storage.claimant
             && !storage.has_yielded.load(Ordering::Relaxed)
@@ -274,7 +274,7 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
     loop {
         wait_for_change(changes, renew_at).await;
         let now = Instant::now();
-        let renews = now >= renew_at && has_turn(node);
+        let renews = now >= renew_at && runs_cluster_tasks(node);
         if now >= renew_at {
             renew_at = now + RENEW_INTERVAL;
         }
@@ -283,7 +283,7 @@ async fn hold(storage: &Storage, node: &Node, changes: &mut Option<watch::Receiv
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_new_objects())
             {
-                settle(storage, node).await?;
+                acquire_claim(storage, node).await?;
                 settle_at = now + CHECK_INTERVAL;
             }
             if renews { storage.ownership.renew().await } else { storage.ownership.verify().await }

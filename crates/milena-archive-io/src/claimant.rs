@@ -38,8 +38,9 @@ impl Claimant {
 
     /// Returns the UIDs that the claim should list.
     pub(super) fn uids(&self) -> Result<Vec<String>, BucketError> {
-        let unseen =
-            || BucketError::Unavailable("the KafkaCluster has not been read from the API server yet".to_owned());
+        let unseen = || {
+            BucketError::Unavailable("the KafkaCluster has not been read from the API server yet".to_owned())
+        };
         self.lineage.borrow().uids().ok_or_else(unseen)
     }
 

@@ -20,14 +20,14 @@ use super::{
     tiering::{self, Status},
 };
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between updates of the numbers in a message. Each change of a Lease is sent to all brokers.
 const RENEW_INTERVAL: Duration = Duration::from_secs(30);
 /// Upload lag in seconds that is reported even if the bucket responds.
 const BEHIND_SECONDS: u64 = 15 * 60;
 /// Time for which restore points must keep failing before the condition reports it. A moving coordinator
 /// takes less.
-const MISSED_MOMENTS: Duration = Duration::from_secs(60);
+const FAILING_RESTORE_POINTS: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const FAILING_PARTITIONS: Duration = Duration::from_secs(5);
 /// The reason that a healthy broker reports.
@@ -36,7 +36,7 @@ const RESTORING: &str = "Restoring";
 
 /// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
-pub(super) struct Outlook {
+pub(super) struct BucketHealth {
     /// The condition, while it is false.
     pub condition: Option<BrokerCondition>,
     /// Time until a disk is full at the growth rate since the failure began, in milliseconds.
@@ -49,16 +49,20 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
     let (mut missing_since, mut failing_since) = (None, None);
     loop {
-        let missed = lasting(storage.missed_moment.lock().clone(), &mut missing_since, MISSED_MOMENTS);
+        let missed = if_persistent(
+            storage.restore_point_error.lock().clone(),
+            &mut missing_since,
+            FAILING_RESTORE_POINTS,
+        );
         let Status { lag_bytes, lag_seconds, trouble, bad_manifest, kept_compacted, .. } =
             block_in_place(|| tiering::status(node));
-        let failing = lasting(trouble, &mut failing_since, FAILING_PARTITIONS);
+        let failing = if_persistent(trouble, &mut failing_since, FAILING_PARTITIONS);
         let failing = failing.filter(|_| bad_manifest.is_none());
-        let state = judge(storage, lag_seconds, failing, missed)
+        let state = find_problem(storage, lag_seconds, failing, missed)
             .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
             .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             continue;
         }
         let reason = state.as_ref().map_or(READY, |(reason, _)| reason);
@@ -67,7 +71,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                 if free_before.take().is_some() {
                     info!(url = %storage.bucket.location(), "object storage is healthy again");
                 }
-                *storage.outlook.lock() = Outlook::default();
+                *storage.outlook.lock() = BucketHealth::default();
                 node.control.report_object_storage(READY.to_owned());
             }
             Some((_, mut message)) if reason != told || told_at.elapsed() >= RENEW_INTERVAL => {
@@ -76,34 +80,34 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                     let free = block_in_place(|| free_space(node));
                     let (since, before) = free_before.get_or_insert_with(|| (Instant::now(), free.clone()));
                     until_full_ms = time_until_full(before, &free, since.elapsed());
-                    message += &tell_outlook(lag_bytes, lag_seconds, until_full_ms);
+                    message += &describe_lag(lag_bytes, lag_seconds, until_full_ms);
                     warn!(url = %storage.bucket.location(), reason, "{message}");
                 }
                 node.control.report_object_storage(format!("{reason}: {message}"));
                 let (kind, reason) = ("ObjectStorage".to_owned(), reason.to_owned());
                 let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
-                *storage.outlook.lock() = Outlook { condition, until_full_ms };
+                *storage.outlook.lock() = BucketHealth { condition, until_full_ms };
                 told_at = Instant::now();
             }
             _ => {}
         }
         told = reason;
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Returns `problem` once there has been one for `duration` without interruption.
-fn lasting(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
+fn if_persistent(problem: Option<String>, since: &mut Option<Instant>, duration: Duration) -> Option<String> {
     *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
     problem.filter(|_| since.is_some_and(|since| since.elapsed() >= duration))
 }
 
 /// Returns the reason and message of the most important problem, if any.
-fn judge(
+fn find_problem(
     storage: &Storage,
     lag_seconds: u64,
     failing_partition: Option<String>,
-    missed_moment: Option<String>,
+    restore_point_error: Option<String>,
 ) -> Option<(&'static str, String)> {
     let obstacle = storage.obstacle.lock().clone();
     if storage.is_restoring() {
@@ -123,7 +127,7 @@ fn judge(
     (refusal.map(|why| ("PrefixRefused", why)))
         .or_else(|| Some(("PartitionFailing", failing_partition?)))
         .or_else(|| Some(("Behind", behind()?)))
-        .or_else(|| Some(("NoMoment", missed_moment?)))
+        .or_else(|| Some(("NoMoment", restore_point_error?)))
         .or_else(|| Some(("RestoreIncomplete", super::restore::incomplete_topics(storage)?)))
         .or_else(|| {
             Some(("OriginIgnored", ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?))
@@ -160,7 +164,7 @@ fn time_until_full(before: &[u64], now: &[u64], elapsed: Duration) -> Option<i64
     before.iter().zip(now).filter_map(of_disk).min()
 }
 
-fn tell_outlook(lag_bytes: u64, lag_seconds: u64, until_full_ms: Option<i64>) -> String {
+fn describe_lag(lag_bytes: u64, lag_seconds: u64, until_full_ms: Option<i64>) -> String {
     let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let (size, age) = (bytes(signed(lag_bytes)), duration(signed(lag_seconds).saturating_mul(1000)));
     let disks = match until_full_ms {

@@ -64,7 +64,7 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_jitter()
     .without_max_times();
 /// Timeout for the final restore point at shutdown.
-const LAST_MOMENT_TIMEOUT: Duration = Duration::from_secs(3);
+const FINAL_RESTORE_POINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The parts of a broker that restore points and restores need.
 pub struct Services {
@@ -97,8 +97,8 @@ pub struct Storage {
     /// Why the prefix cannot be claimed or the restore is stuck.
     obstacle: Mutex<Option<String>>,
     /// Why this broker failed to take the last restore point, if it is responsible for them.
-    missed_moment: Mutex<Option<String>>,
-    outlook: Mutex<condition::Outlook>,
+    restore_point_error: Mutex<Option<String>>,
+    outlook: Mutex<condition::BucketHealth>,
     /// Locked for a whole attempt, so that the last restore point before a stop waits for the one in progress.
     restore_points: tokio::sync::Mutex<RestorePoints>,
     /// This broker's part in the restore point that is being taken.
@@ -216,7 +216,9 @@ impl Storage {
         };
         match deletion.await {
             Ok(objects) => info!(%url, objects, "the copy was deleted; removed its objects from the bucket"),
-            Err(error) => warn!(%url, %error, "failed to delete the copy's objects; remove them with `milena backup delete`"),
+            Err(error) => {
+                warn!(%url, %error, "failed to delete the copy's objects; remove them with `milena backup delete`")
+            }
         }
     }
 
@@ -239,7 +241,7 @@ impl Storage {
 /// it retries indefinitely.
 ///
 /// # Errors
-/// A message that says what is misconfigured.
+/// A message that describes the misconfiguration.
 pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claimant>) -> Result<(), String> {
     open_with_sibling(node, args, claimant, None).await
 }
@@ -274,7 +276,7 @@ pub async fn open_with_sibling(
     };
     let (bucket, gate) = ungated.owned_by(ownership.clone()).behind_gate();
     node.object_storage.get_or_init(|| {
-        let (was_open, claimed, obstacle, missed_moment, outlook, archive) = Default::default();
+        let (was_open, claimed, obstacle, restore_point_error, outlook, archive) = Default::default();
         Arc::new(Storage {
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
@@ -290,7 +292,7 @@ pub async fn open_with_sibling(
             claimant,
             claimed,
             obstacle,
-            missed_moment,
+            restore_point_error,
             outlook,
             archive,
         })
@@ -304,7 +306,7 @@ pub async fn open_with_sibling(
         storage.take_claim(claim)?;
     }
     let mut delays = RETRY_DELAYS.build();
-    while waits && let Err(error) = claim::settle(storage, node).await {
+    while waits && let Err(error) = claim::acquire_claim(storage, node).await {
         if storage.claimant.is_none() {
             return Err(error.to_string());
         }
@@ -349,16 +351,16 @@ pub async fn until_restored(node: Arc<Node>, mut stop: watch::Receiver<bool>) {
 }
 
 /// Takes a final restore point before shutdown, if this broker is responsible for them.
-pub async fn write_last_moment(broker: &Services) {
+pub async fn write_final_restore_point(broker: &Services) {
     let Some(storage) = Storage::of(&broker.node) else { return };
-    if storage.bucket.trouble().is_none() && !storage.is_restoring() && has_turn(&broker.node) {
-        let _ = timeout(LAST_MOMENT_TIMEOUT, catalog::write(storage, broker)).await;
+    if storage.bucket.trouble().is_none() && !storage.is_restoring() && runs_cluster_tasks(&broker.node) {
+        let _ = timeout(FINAL_RESTORE_POINT_TIMEOUT, catalog::write(storage, broker)).await;
     }
 }
 
 /// Returns whether this broker runs the cluster-wide tasks. If two brokers briefly both do, the duplicate
 /// work is harmless.
-fn has_turn(node: &Node) -> bool {
+fn runs_cluster_tasks(node: &Node) -> bool {
     let image = &node.view().image;
     !image.from_memory && first_live_broker(image) == Some(node.id)
 }
@@ -369,4 +371,10 @@ fn first_live_broker(image: &ClusterImage) -> Option<i32> {
 
 fn now_ms() -> i64 {
     k8s_openapi::jiff::Timestamp::now().as_millisecond()
+}
+
+/// The former name of [`write_final_restore_point`].
+#[deprecated(note = "renamed to `write_final_restore_point`")]
+pub async fn write_last_moment(broker: &Services) {
+    write_final_restore_point(broker).await;
 }

@@ -29,7 +29,7 @@ const LIST_GROUPS_VERSION: i16 = 4;
 const OFFSET_FETCH_VERSION: i16 = 8;
 const OFFSET_COMMIT_VERSION: i16 = 8;
 /// Maximum number of groups per OffsetFetch request.
-const GROUPS_AT_A_TIME: usize = 200;
+const MAX_GROUPS_PER_FETCH: usize = 200;
 
 fn check(code: i16) -> Result<(), String> {
     ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(error.to_string()))
@@ -123,7 +123,7 @@ async fn fetch(
         }
         return Ok(all);
     }
-    for some in groups.chunks(GROUPS_AT_A_TIME) {
+    for some in groups.chunks(MAX_GROUPS_PER_FETCH) {
         let ask = |group: &String| {
             OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None)
         };

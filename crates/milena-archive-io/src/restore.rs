@@ -14,7 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use milena_archive::{
     bucket::{Bucket, BucketError},
-    catalog::{Beginning, Catalog, Claim, GroupOffsets, Target, show_time},
+    catalog::{Catalog, Claim, GroupOffsets, RestorePlan, Target, show_time},
     layout::PartitionFolder,
     manifest::Manifest,
 };
@@ -31,7 +31,7 @@ use milena_replicas::View;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{RETRY_DELAYS, Storage, claim, has_turn, offsets};
+use super::{RETRY_DELAYS, Storage, claim, offsets, runs_cluster_tasks};
 use crate::Services;
 
 /// Interval at which waiting brokers read the claim.
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time to wait for leaders. After it, the condition names a waiting topic, and the restore is retried.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of concurrent requests to the control plane, the bucket or the coordinators.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Runs or waits for the restore, and returns when it is complete.
 pub(super) async fn run(storage: &Storage, broker: &Services) {
@@ -50,12 +50,12 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
                 claim::open_gate(storage, &broker.node).await.map_err(|error| error.to_string())?;
                 is_open = true;
             }
-            if has_turn(&broker.node) {
+            if runs_cluster_tasks(&broker.node) {
                 restore(storage, broker).await?;
             } else {
                 sleep(POLL_INTERVAL).await;
             }
-            claim::settle(storage, &broker.node).await.map_err(|error| error.to_string())
+            claim::acquire_claim(storage, &broker.node).await.map_err(|error| error.to_string())
         };
         let failure = step.await.err();
         let has_failed = failure.is_some();
@@ -78,7 +78,8 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     };
     let moment = show_time(beginning.catalog_ms);
     let catalog = Catalog::read(&origin, beginning.catalog_ms).await;
-    let catalog = catalog.map_err(|error| format!("cannot read restore point {moment} of {}: {error}", beginning.url))?;
+    let catalog = catalog
+        .map_err(|error| format!("cannot read restore point {moment} of {}: {error}", beginning.url))?;
     let (config, image) = (node.config(), node.view().image.clone());
     let own = config.layers.start.with(&config.layers.all);
     let brokers = match image.settings.brokers {
@@ -88,15 +89,18 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let restarts = !beginning.is_copy && storage.claimant.is_some();
     let target = Target { brokers, settings: own.all(), restarts };
 
-    make_topics(node, &catalog, beginning, target).await?;
-    grant_rights(node, &catalog).await?;
+    create_topics(node, &catalog, beginning, target).await?;
+    restore_acls_and_quotas(node, &catalog).await?;
     commit_offsets(storage, broker, &catalog, beginning).await?;
     // This comes last, because some configs restart the brokers.
-    change_settings(node, &catalog, target).await.map_err(|refusal| format!("failed to restore configs: {refusal}"))?;
+    restore_configs(node, &catalog, target)
+        .await
+        .map_err(|refusal| format!("failed to restore configs: {refusal}"))?;
 
     let image = node.view().image.clone();
     for (name, topic) in &mut beginning.topics {
-        topic.id = Some(image.topic(name).ok_or_else(|| format!("topic {name} was deleted during the restore"))?.id);
+        topic.id =
+            Some(image.topic(name).ok_or_else(|| format!("topic {name} was deleted during the restore"))?.id);
     }
     beginning.done = true;
     info!(from = beginning.url, moment, topics = beginning.topics.len(), "restored");
@@ -131,10 +135,10 @@ fn lacking(wanted: &Config, there: &Config) -> ConfigChanges {
 
 /// Creates the topics and waits for their leaders. A topic that already exists keeps its spec, and gets the
 /// partitions and configs that it lacks.
-async fn make_topics(
+async fn create_topics(
     node: &Node,
     catalog: &Catalog,
-    beginning: &Beginning,
+    beginning: &RestorePlan,
     target: Target<'_>,
 ) -> Result<(), String> {
     let chosen = catalog.topics.iter().filter(|(name, _)| beginning.topics.contains_key(*name));
@@ -158,7 +162,7 @@ async fn make_topics(
             _ => Ok(()),
         }
     });
-    creations.buffer_unordered(AT_A_TIME).try_collect::<()>().await?;
+    creations.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
     wait_for_topics(node, &wanted, |view, topic| view.image.topic(&topic.name).is_some()).await?;
     for topic in &wanted {
         let Some(there) = node.view().image.topic(&topic.name).cloned() else { continue };
@@ -200,7 +204,7 @@ async fn wait_for_topics(
 }
 
 /// Restores ACLs and quotas, except for users that already have their own in this cluster.
-async fn grant_rights(node: &Node, catalog: &Catalog) -> Result<(), String> {
+async fn restore_acls_and_quotas(node: &Node, catalog: &Catalog) -> Result<(), String> {
     let here = node.view().image.users.clone();
     let mut then = Users { quotas: Arc::new(catalog.quotas.clone()), ..Users::default() };
     for (number, spec) in catalog.users.iter().enumerate() {
@@ -246,7 +250,7 @@ async fn commit_offsets(
     storage: &Storage,
     broker: &Services,
     catalog: &Catalog,
-    beginning: &Beginning,
+    beginning: &RestorePlan,
 ) -> Result<(), String> {
     let mut groups = catalog.groups.clone();
     for offsets in groups.values_mut() {
@@ -275,7 +279,8 @@ async fn commit_offsets(
             Ok::<_, String>(((name, index), end))
         }
     });
-    let ends: BTreeMap<(String, i32), i64> = ends.buffer_unordered(AT_A_TIME).try_collect().await?;
+    let ends: BTreeMap<(String, i32), i64> =
+        ends.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
     for (name, partitions) in groups.values_mut().flatten() {
         for (index, committed) in partitions {
             committed.offset =
@@ -288,7 +293,7 @@ async fn commit_offsets(
     let commits = stream::iter(groups).map(|(group, offsets): (String, GroupOffsets)| async move {
         offsets::commit(broker, &group, &offsets).await.map_err(|error| format!("group {group}: {error}"))
     });
-    commits.buffer_unordered(AT_A_TIME).try_collect().await
+    commits.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }
 
 /// Returns the offset of the first record that will be appended to a restored partition, or 0 if `folder` is
@@ -307,7 +312,7 @@ async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Resul
     Err("its leader has not written a manifest yet: see that broker's log".to_owned())
 }
 
-async fn change_settings(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {
+async fn restore_configs(node: &Node, catalog: &Catalog, target: Target<'_>) -> Result<(), Refusal> {
     let here = node.view().image.settings.clone();
     for (group, config) in
         catalog.group_settings.iter().filter(|(group, _)| !here.groups.contains_key(*group))

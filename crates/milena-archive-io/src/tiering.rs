@@ -29,7 +29,7 @@ const MEMORY_PART: usize = 16;
 /// Memory per upload in bytes: one multipart part and the next chunk.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
 /// Number of additional blocking threads, for retention and compaction.
-const OTHER_WAITS: usize = 4;
+const EXTRA_BLOCKING_THREADS: usize = 4;
 
 /// Returns the tiered storage state that this broker's partitions share, if it has a bucket.
 fn archive(node: &Node) -> Option<&Arc<Archive>> {
@@ -42,7 +42,7 @@ fn archive(node: &Node) -> Option<&Arc<Archive>> {
             cache_dirs: node.dirs.in_service().map(|dir| dir.path().to_owned()).collect(),
         };
         milena_archive::threads::start(
-            limits.copiers.saturating_add(limits.readers).saturating_add(OTHER_WAITS),
+            limits.copiers.saturating_add(limits.readers).saturating_add(EXTRA_BLOCKING_THREADS),
         );
         let archive = Archive::new(storage.bucket.clone(), limits);
         archive.require_claim();
@@ -56,7 +56,7 @@ fn fit_to_memory(wanted: usize, bytes: usize) -> usize {
 }
 
 /// Attaches tiered storage to a newly opened replica. `is_new` is whether its log was just created.
-pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
+pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
     // Coordinators read their whole logs when they load, and must not depend on the bucket.
     if topic.is_internal() {
         return replica;
@@ -110,4 +110,10 @@ pub fn start(node: &Arc<Node>, mut stop: watch::Receiver<bool>) {
             _ = work => {}
         }
     });
+}
+
+/// The former name of [`attach_bucket`].
+#[deprecated(note = "renamed to `attach_bucket`")]
+pub fn give_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: bool) -> Partition {
+    attach_bucket(node, topic, replica, is_new)
 }

@@ -33,7 +33,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 pub use faults::Faults;
-pub use health::{Counters, Request, Trouble};
+pub use health::{BucketFailure, Counters, Request};
 pub use location::{Location, Scheme};
 pub(crate) use ownership::OWNER_OBJECT;
 pub use ownership::{Fenced, Ownership, Renewal, Standing, Token, TokenStore};
@@ -226,7 +226,7 @@ impl Bucket {
     }
 
     /// Returns the ongoing failure, if requests are failing.
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn trouble(&self) -> Option<BucketFailure> {
         self.requests.health.trouble()
     }
 
@@ -371,3 +371,7 @@ fn millis(time: std::time::SystemTime) -> i64 {
     let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
+
+/// The former name of [`BucketFailure`].
+#[deprecated(note = "renamed to `BucketFailure`")]
+pub type Trouble = BucketFailure;

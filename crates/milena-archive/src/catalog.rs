@@ -7,9 +7,9 @@
 mod claim;
 mod cut;
 mod history;
-mod moments;
 mod plan;
 mod points;
+mod store;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -20,13 +20,17 @@ use milena_crds::{KafkaUserSpec, settings::Config, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub use claim::{Beginning, Borrowed, Claim, delete_copy};
+#[allow(deprecated)]
+pub use crate::deprecated::{delete_old_moments, find_moment, list_moments};
+pub use claim::{Claim, RestorePlan, RestoredTopic, delete_copy};
 pub use cut::{Cluster, ClusterMetadata, CutError};
 pub use history::History;
 pub(crate) use history::is_needed;
-pub use moments::{Summary, delete_old_moments, find_moment, list_moments, read_summary, show_time};
 pub use plan::{Filter, Target, matches};
 pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
+pub use store::{
+    Summary, delete_expired_restore_points, find_restore_point, list_restore_points, read_summary, show_time,
+};
 
 /// The metadata of a cluster at one restore point. It contains no passwords or keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -85,3 +89,11 @@ pub struct Committed {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }
+
+/// The former name of [`RestorePlan`].
+#[deprecated(note = "renamed to `RestorePlan`")]
+pub type Beginning = RestorePlan;
+
+/// The former name of [`RestoredTopic`].
+#[deprecated(note = "renamed to `RestoredTopic`")]
+pub type Borrowed = RestoredTopic;

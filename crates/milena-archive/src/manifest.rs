@@ -47,7 +47,7 @@ pub struct Manifest {
     pub epochs: Vec<(i32, i64)>,
     /// The locations of borrowed segments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub origins: Vec<Place>,
+    pub origins: Vec<OriginLocation>,
     /// Objects that no manifest will list again, each with its earliest deletion time in milliseconds (rule
     /// 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -82,7 +82,7 @@ pub struct Segment {
 /// A topic in another cluster's bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Place {
+pub struct OriginLocation {
     /// The bucket and its prefix.
     pub url: String,
     /// The topic ID in that cluster.
@@ -268,7 +268,7 @@ impl Manifest {
 
     /// Returns the first manifest of a partition that borrows the records below `end` from `theirs`, the
     /// manifest at `place`.
-    pub fn borrowed(theirs: &Manifest, place: &Place, end: i64) -> Manifest {
+    pub fn borrowed(theirs: &Manifest, place: &OriginLocation, end: i64) -> Manifest {
         let end = end.clamp(0, theirs.end().max(0));
         let mut manifest = Manifest::empty(theirs.start.min(end));
         manifest.cleaned_to = theirs.cleaned_to.min(end);
@@ -279,7 +279,7 @@ impl Manifest {
 
     /// Updates the segments borrowed from `place` from its current manifest, after the origin has compacted
     /// or deleted some.
-    pub fn borrow_anew(&mut self, theirs: &Manifest, place: &Place) {
+    pub fn refresh_borrowed(&mut self, theirs: &Manifest, place: &OriginLocation) {
         let origin =
             self.origins.iter().position(|known| known == place).and_then(|at| u16::try_from(at).ok());
         let is_theirs = |segment: &Segment| origin.is_some() && segment.origin == origin;
@@ -299,7 +299,12 @@ impl Manifest {
     }
 
     /// Returns the segments of `theirs` within `offsets` as borrowed segments, and registers their origins.
-    fn borrow(&mut self, theirs: &Manifest, place: &Place, offsets: std::ops::Range<i64>) -> Vec<Segment> {
+    fn borrow(
+        &mut self,
+        theirs: &Manifest,
+        place: &OriginLocation,
+        offsets: std::ops::Range<i64>,
+    ) -> Vec<Segment> {
         let from = offsets.start.max(theirs.start);
         let mut segments = Vec::new();
         for segment in theirs.segments_from(from) {
@@ -323,3 +328,7 @@ impl Manifest {
         segments
     }
 }
+
+/// The former name of [`OriginLocation`].
+#[deprecated(note = "renamed to `OriginLocation`")]
+pub type Place = OriginLocation;

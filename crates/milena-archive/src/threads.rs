@@ -10,17 +10,17 @@ use tokio::{
 use tracing::warn;
 
 /// Maximum number of worker threads, enough to saturate a network of several GB/s.
-const MOST_WORKERS: usize = 4;
+const MAX_WORKERS: usize = 4;
 
-static OWN: OnceLock<Option<Runtime>> = OnceLock::new();
+static RUNTIME: OnceLock<Option<Runtime>> = OnceLock::new();
 
 /// Starts the runtime for the rest of the process, with up to `waiting` blocking threads for disk I/O. Later
 /// calls do nothing.
 pub fn start(waiting: usize) {
-    OWN.get_or_init(|| {
+    RUNTIME.get_or_init(|| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Builder::new_multi_thread()
-            .worker_threads(processors.min(MOST_WORKERS))
+            .worker_threads(processors.min(MAX_WORKERS))
             .max_blocking_threads(waiting.max(1))
             .thread_name("milena-bucket")
             .enable_all()
@@ -32,6 +32,6 @@ pub fn start(waiting: usize) {
 
 /// Spawns a task on this runtime, or on the caller's if it was not started.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    let own = OWN.get().and_then(Option::as_ref);
+    let own = RUNTIME.get().and_then(Option::as_ref);
     own.map_or_else(tokio::runtime::Handle::current, |own| own.handle().clone()).spawn(task)
 }

@@ -31,11 +31,11 @@ pub use log::{ArchivedLog, Origin};
 pub use mark::{Bounds, Mark, Scope};
 pub use object::CHUNK_BYTES;
 pub use plan::{Backlog, Policy};
-pub use read::{Located, Wanted};
+pub use read::{Located, ReadRequest};
 pub use state::{RemoteTracker, discards_remote_data};
 
 /// Runs blocking or CPU-heavy work without stalling the runtime's other tasks.
-fn aside<T>(work: impl FnOnce() -> T) -> T {
+fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     use tokio::runtime::{Handle, RuntimeFlavor};
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
@@ -46,3 +46,7 @@ fn aside<T>(work: impl FnOnce() -> T) -> T {
 fn to_u64(bytes: usize) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
+
+/// The former name of [`ReadRequest`].
+#[deprecated(note = "renamed to `ReadRequest`")]
+pub type Wanted = ReadRequest;

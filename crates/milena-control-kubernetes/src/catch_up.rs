@@ -15,7 +15,7 @@ use milena_control::{Refusal, Scope, cluster::ClusterImage};
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{index::Index, place::Place};
+use super::{broker_identity::BrokerIdentity, index::Index};
 use reader::{Read, Reader, Request};
 
 /// The resourceVersion up to which each watch has been applied.
@@ -62,7 +62,7 @@ impl CatchUp {
     /// Creates the handle and its reader, which the caller must run.
     pub fn new(
         client: Client,
-        place: &Place,
+        place: &BrokerIdentity,
         applied: watch::Receiver<Versions>,
         images: watch::Receiver<Arc<ClusterImage>>,
         index: Arc<RwLock<Index>>,

@@ -20,7 +20,7 @@ impl Topics {
     /// `POLICY_VIOLATION` if too many are pending, otherwise as for [`Topics::create`].
     pub async fn elect(&self, id: Uuid, wishes: &[Wish]) -> Result<(), Refusal> {
         self.change(id, |topic| {
-            let all = with_those_before(topic, wishes);
+            let all = merge_with_pending(topic, wishes);
             if all.len() > MAX_WISHES {
                 let message =
                     format!("{} elections are requested for one topic; the limit is {MAX_WISHES}", all.len());
@@ -34,7 +34,7 @@ impl Topics {
 
 /// Returns the new elections plus the pending elections of other partitions. Pending entries are copied
 /// verbatim, so that the operator recognizes those it has already run.
-fn with_those_before(topic: &KafkaTopic, wishes: &[Wish]) -> Vec<String> {
+fn merge_with_pending(topic: &KafkaTopic, wishes: &[Wish]) -> Vec<String> {
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));
     let asked: std::collections::HashSet<i32> = wishes.iter().map(|wish| wish.partition).collect();
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_have_asked_for_stays() {
+    fn pending_elections_of_other_partitions_are_kept() {
         let spec = KafkaTopicSpec {
             cluster: "demo".to_owned(),
             topic_name: None,
@@ -60,10 +60,10 @@ mod tests {
         };
         let mut topic = KafkaTopic::new("t", spec);
         let wishes = elections::parse("unclean:1@4").unwrap();
-        assert_eq!(with_those_before(&topic, &wishes), ["unclean:1@4"]);
+        assert_eq!(merge_with_pending(&topic, &wishes), ["unclean:1@4"]);
         let before =
             [(names::ELECT_LEADERS.to_owned(), "preferred:1@3,preferred:2@3,unclean:0#2".to_owned())];
         topic.metadata.annotations = Some(before.into());
-        assert_eq!(with_those_before(&topic, &wishes), ["unclean:1@4", "preferred:2@3", "unclean:0#2"]);
+        assert_eq!(merge_with_pending(&topic, &wishes), ["unclean:1@4", "preferred:2@3", "unclean:0#2"]);
     }
 }

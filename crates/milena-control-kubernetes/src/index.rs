@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_status_alone_is_none() {
+    fn a_status_change_does_not_count_as_a_change() {
         let mut index = Index::default();
         assert!(index.apply(&object("a", None, ID, 1)).changed);
         assert!(!index.apply(&object("a", None, ID, 1)).changed);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_made_anew_is_another_topic() {
+    fn a_recreated_object_is_a_new_topic() {
         let mut index = Index::default();
         index.apply(&object("a", None, ID, 1));
         let difference = index.apply(&object("a", None, OTHER, 1));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_objects_with_one_id_the_one_that_the_operator_serves_has_the_topic() {
+    fn the_status_decides_between_objects_with_the_same_id() {
         let mut index = Index::default();
         index.apply(&object("first", None, ID, 1));
         let mut second = object("second", None, OTHER, 1);

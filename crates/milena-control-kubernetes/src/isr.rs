@@ -26,15 +26,15 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::{MANAGER, place::Place, refusal::Failure};
+use super::{MANAGER, api_error::Failure, broker_identity::BrokerIdentity};
 
 /// Timeout for reads, and for writes unless writes have been slow. The outcome of a write that timed out is
 /// unknown.
 const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts per object. Each retry omits the changes that conflicted.
-const ROUNDS: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 /// Number of objects written concurrently. Partitions in the first objects can proceed while the others wait.
-const AT_A_TIME: usize = 4;
+const MAX_CONCURRENT_WRITES: usize = 4;
 
 /// Maps each partition to the KafkaPartitions object that holds its state.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ pub struct Isr {
 
 impl Isr {
     /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
-    pub fn new(client: Client, place: &Place, objects: Arc<RwLock<Objects>>) -> Isr {
+    pub fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
         Isr { broker: place.broker, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) }
     }
@@ -98,11 +98,11 @@ impl Isr {
         }
         unknown.into_iter().for_each(|index| answered(index, Outcome::Unknown));
         let mut by_object: Vec<_> = by_object.into_iter().collect();
-        let first = begins_at(self.broker, by_object.len());
+        let first = first_object_index(self.broker, by_object.len());
         by_object.rotate_left(first);
         let mut written = stream::iter(by_object)
             .map(|(object, indexes)| async move { self.change_object(&object, changes, indexes).await })
-            .buffer_unordered(AT_A_TIME);
+            .buffer_unordered(MAX_CONCURRENT_WRITES);
         while let Some(outcomes) = written.next().await {
             outcomes.into_iter().for_each(|(index, outcome)| answered(index, outcome));
         }
@@ -154,7 +154,7 @@ impl Isr {
     ) -> Vec<(usize, Outcome)> {
         let mut outcomes = Vec::with_capacity(indexes.len());
         let mut left = indexes;
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ATTEMPTS {
             let of: Vec<&IsrChange> = left.iter().filter_map(|index| changes.get(*index)).collect();
             let together = self.attempt(object, &of).await;
             if together != Outcome::Conflict || left.len() == 1 {
@@ -163,9 +163,9 @@ impl Isr {
             }
             // One conflicting change fails the whole patch, so find the changes that still apply.
             let Ok(Ok(there)) = timeout(ISR_REQUEST_TIMEOUT, self.api.get(object)).await else { break };
-            let (stand, fall) = left
-                .into_iter()
-                .partition(|index| changes.get(*index).is_some_and(|change| is_there(&there, change)));
+            let (stand, fall) = left.into_iter().partition(|index| {
+                changes.get(*index).is_some_and(|change| has_expected_state(&there, change))
+            });
             let fall: Vec<usize> = fall;
             outcomes.extend(fall.into_iter().map(|index| (index, Outcome::Conflict)));
             left = stand;
@@ -192,9 +192,18 @@ impl Isr {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
                 if matches!(status.code, 401 | 403) {
-                    warn!(object, message = status.message, "the API server denied an ISR change; check the brokers' Role");
+                    warn!(
+                        object,
+                        message = status.message,
+                        "the API server denied an ISR change; check the brokers' Role"
+                    );
                 }
-                debug!(object, code = status.code, message = status.message, "ISR change rejected as a conflict");
+                debug!(
+                    object,
+                    code = status.code,
+                    message = status.message,
+                    "ISR change rejected as a conflict"
+                );
                 Outcome::Conflict
             }
             Err(Failure::Unreachable(why) | Failure::Unknown(why)) => {
@@ -209,7 +218,7 @@ impl Isr {
 ///
 /// After a broker dies, all leaders write the same objects, and concurrent writes to one object make the API
 /// server retry. Each broker therefore starts at a different object.
-fn begins_at(broker: i32, objects: usize) -> usize {
+fn first_object_index(broker: i32, objects: usize) -> usize {
     // Multiples of the golden ratio are spread evenly for any number of brokers.
     let turn = u64::from(broker.unsigned_abs()).wrapping_mul(0x9e37_79b9) & 0xffff_ffff;
     let objects = u64::try_from(objects).unwrap_or(0);
@@ -217,7 +226,7 @@ fn begins_at(broker: i32, objects: usize) -> usize {
 }
 
 /// Returns whether the object still has the state that the change is based on.
-fn is_there(object: &KafkaPartitions, change: &IsrChange) -> bool {
+fn has_expected_state(object: &KafkaPartitions, change: &IsrChange) -> bool {
     let text = object.spec.partitions.get(&change.key.to_string());
     text.is_some_and(|text| *text == change.change.old.to_string())
 }
@@ -252,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_found_where_they_lie() {
+    fn partitions_map_to_their_objects() {
         let mut objects = Objects::default();
         objects.apply(&object("demo-0", &["0", "1"]));
         objects.apply(&object("demo-1", &["2"]));
@@ -264,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn each_broker_begins_elsewhere() {
-        assert_eq!([0, 1, 2, 3, 4].map(|broker| begins_at(broker, 20)), [0, 12, 4, 17, 9]);
-        assert_eq!([1, i32::MAX, i32::MIN].map(|broker| begins_at(broker, 1)), [0; 3]);
-        assert_eq!(begins_at(7, 0), 0);
+    fn brokers_start_at_different_objects() {
+        assert_eq!([0, 1, 2, 3, 4].map(|broker| first_object_index(broker, 20)), [0, 12, 4, 17, 9]);
+        assert_eq!([1, i32::MAX, i32::MIN].map(|broker| first_object_index(broker, 1)), [0; 3]);
+        assert_eq!(first_object_index(7, 0), 0);
     }
 
     /// The API server rejects a patch and then hangs.

@@ -24,7 +24,7 @@ const MODE: u32 = 0o600;
 ///
 /// # Errors
 /// The system's random number generator failed.
-pub fn of_this_life(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair> {
+pub fn load_or_generate(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyPair> {
     let files = || dirs.in_service().map(|dir| dir.path().join(NAME));
     let former = || files().find_map(|file| KeyPair::from_pkcs8(&fs::read(file).ok()?).ok());
     if let Some(former) = (!reached).then(former).flatten() {
@@ -59,11 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_has_a_new_key_unless_it_can_tell_nobody() {
+    fn the_key_is_reused_only_without_the_api_server() {
         let folder = tempfile::tempdir().unwrap();
         let owner = Owner { cluster_id: None, node_id: 0 };
         let dirs = LogDirs::open(&["a", "b"].map(|name| folder.path().join(name)), owner).unwrap();
-        let key = |reached| of_this_life(&dirs, reached).unwrap().public();
+        let key = |reached| load_or_generate(&dirs, reached).unwrap().public();
         let first = key(false);
         assert_eq!(key(false), first);
         let second = key(true);

@@ -3,9 +3,9 @@
 //! The Lease is a liveness hint, not a fence: a broker that cannot renew it keeps serving (rule 10). Renewal
 //! has its own thread, because a slow disk can block all request threads for longer than the Lease duration.
 
+mod clock_skew;
 pub mod record;
 pub mod snapshots;
-mod witness;
 
 use std::{
     collections::BTreeMap,
@@ -32,19 +32,18 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{
-    AGENT, MANAGER,
+    AGENT, MANAGER, api_error,
+    broker_identity::BrokerIdentity,
     forbidden::Forbidden,
     outage::{Outage, causes},
-    place::Place,
-    refusal,
 };
-use record::{DURATION, Holder, LeaseReport, Life, Phase, epoch, next_epoch};
-use snapshots::{Found, Snapshot, marked};
+use record::{DURATION, Holder, Incarnation, LeaseReport, Phase, epoch, next_epoch};
+use snapshots::{Snapshot, StartupEvidence, marked};
 
 /// Interval between renewals.
-const PERIOD: Duration = Duration::from_secs(1);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for reads, and for writes unless writes have been slow.
-const ATTEMPT: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,9 +104,9 @@ impl Registration {
     /// The thread cannot be started.
     pub fn start(
         api_server: Access,
-        life: Life,
+        life: Incarnation,
         remembered: i32,
-        (dirs, found): (Vec<Arc<LogDir>>, Found),
+        (dirs, found): (Vec<Arc<LogDir>>, StartupEvidence),
     ) -> std::io::Result<Registration> {
         let (report, reports) = watch::channel(LeaseReport::default());
         let (states, state) = watch::channel(Registered::default());
@@ -118,10 +117,12 @@ impl Registration {
             runtime.block_on(async {
                 match milena_kubeclient::client(&api_server, AGENT) {
                     Ok(client) => {
-                        let keeper = Keeper::new(client, life, (remembered, dirs, found), states);
+                        let keeper = LeaseRenewer::new(client, life, (remembered, dirs, found), states);
                         keeper.run(reports, &lacking).await;
                     }
-                    Err(error) => error!(%error, "cannot acquire the Lease: failed to create an API server client"),
+                    Err(error) => {
+                        error!(%error, "cannot acquire the Lease: failed to create an API server client")
+                    }
                 }
             });
         })?;
@@ -198,11 +199,9 @@ enum Failure {
     #[error("{}", causes(.0))]
     Api(#[from] kube::Error),
     #[error("the API server did not respond in time")]
-    Silent,
-    #[error(
-        "the API server has gone back in time: etcd was restored from a backup; relisting all objects"
-    )]
-    BackInTime,
+    Timeout,
+    #[error("the API server has gone back in time: etcd was restored from a backup; relisting all objects")]
+    EtcdRestored,
     #[error("the broker's KafkaCluster does not exist")]
     NoCluster,
     #[error("{0}")]
@@ -212,14 +211,14 @@ enum Failure {
 }
 
 /// Acquires, renews and releases one Lease.
-struct Keeper {
+struct LeaseRenewer {
     leases: Api<Lease>,
     clusters: Api<KafkaCluster>,
-    life: Life,
+    life: Incarnation,
     /// The highest known broker epoch. After registration, this incarnation's epoch.
     remembered: i32,
     dirs: Vec<Arc<LogDir>>,
-    found: Found,
+    found: StartupEvidence,
     states: watch::Sender<Registered>,
     /// The Lease as this incarnation last wrote it.
     held: Option<Lease>,
@@ -235,15 +234,15 @@ struct Keeper {
     restores: u32,
 }
 
-impl Keeper {
+impl LeaseRenewer {
     fn new(
         client: Client,
-        life: Life,
-        (remembered, dirs, found): (i32, Vec<Arc<LogDir>>, Found),
+        life: Incarnation,
+        (remembered, dirs, found): (i32, Vec<Arc<LogDir>>, StartupEvidence),
         states: watch::Sender<Registered>,
-    ) -> Keeper {
+    ) -> LeaseRenewer {
         let namespace = life.place.namespace.clone();
-        Keeper {
+        LeaseRenewer {
             leases: Api::namespaced(client.clone(), &namespace),
             clusters: Api::namespaced(client, &namespace),
             life,
@@ -253,7 +252,7 @@ impl Keeper {
             states,
             held: None,
             written: BTreeMap::new(),
-            patience: Patience::new(ATTEMPT),
+            patience: Patience::new(ATTEMPT_TIMEOUT),
             rival: None,
             outage: Outage::default(),
             forbidden: Forbidden::default(),
@@ -263,7 +262,7 @@ impl Keeper {
     }
 
     async fn run(mut self, mut reports: watch::Receiver<LeaseReport>, to_send: &AtomicU64) {
-        let mut ticks = interval(PERIOD);
+        let mut ticks = interval(RENEW_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut stops, mut last_took) = (reports.clone(), Duration::ZERO);
         loop {
@@ -283,21 +282,21 @@ impl Keeper {
             }
             let began = Instant::now();
             let done = tokio::select! {
-                done = self.keep(&report) => done,
-                () = stop_is_held_up(&mut stops) => Err(Failure::Silent),
+                done = self.renew_or_acquire(&report) => done,
+                () = until_stop_is_blocked(&mut stops) => Err(Failure::Timeout),
             };
             let took = if done.is_ok() { began.elapsed() } else { Duration::ZERO };
             // Back-to-back slow renewals would make the operator's writes to this Lease conflict forever.
             let slow = took.min(std::mem::replace(&mut last_took, took));
-            if slow >= ATTEMPT {
-                ticks.reset_after(slow + PERIOD);
+            if slow >= ATTEMPT_TIMEOUT {
+                ticks.reset_after(slow + RENEW_INTERVAL);
             }
-            self.note(done);
+            self.report_result(done);
         }
     }
 
     /// Publishes the result of an attempt, and logs the start and the end of an outage.
-    fn note(&mut self, done: Result<(), Failure>) {
+    fn report_result(&mut self, done: Result<(), Failure>) {
         let reachable = done.is_ok();
         let outdated = if let Err(Failure::Outdated(snapshot)) = done { Some(snapshot) } else { None };
         match done {
@@ -307,7 +306,7 @@ impl Keeper {
                     info!(?outage, "Lease renewal recovered");
                 }
             }
-            Err(failure @ (Failure::BackInTime | Failure::Outdated(_))) => {
+            Err(failure @ (Failure::EtcdRestored | Failure::Outdated(_))) => {
                 error!(lease = self.life.place.pod, "{failure}")
             }
             Err(Failure::Api(kube::Error::Api(status)))
@@ -336,7 +335,7 @@ impl Keeper {
     }
 
     /// Makes one attempt to renew the Lease, or to acquire it if it is not held.
-    async fn keep(&mut self, report: &LeaseReport) -> Result<(), Failure> {
+    async fn renew_or_acquire(&mut self, report: &LeaseReport) -> Result<(), Failure> {
         if let Some(held) = self.held.take() {
             match self.replace(held, self.remembered, report).await {
                 Err(Failure::Api(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => {}
@@ -364,8 +363,8 @@ impl Keeper {
             self.note_epoch(epoch);
             return self.create(epoch, report).await;
         };
-        if self.look_at_version(&lease) {
-            return Err(Failure::BackInTime);
+        if self.observe_version(&lease) {
+            return Err(Failure::EtcdRestored);
         }
         let epoch = match (self.life.holder(&lease), registered) {
             (Holder::Me, _) => epoch(&lease),
@@ -410,7 +409,7 @@ impl Keeper {
         let lease = self.life.first(epoch, owner(&cluster)?, Timestamp::now());
         let lease = marked(self.life.renewed(lease, epoch, report, Timestamp::now()), &self.dirs);
         let written = self.patience.wait_for(self.leases.create(&parameters(), &lease)).await;
-        self.wrote(written.ok_or(Failure::Silent)??);
+        self.record_write(written.ok_or(Failure::Timeout)??);
         Ok(())
     }
 
@@ -421,13 +420,13 @@ impl Keeper {
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
-        self.wrote(written.ok_or(Failure::Silent)??);
+        self.record_write(written.ok_or(Failure::Timeout)??);
         Ok(())
     }
 
     /// Records the Lease's resourceVersion, and returns whether it went backward, which means that etcd was
     /// restored.
-    fn look_at_version(&mut self, lease: &Lease) -> bool {
+    fn observe_version(&mut self, lease: &Lease) -> bool {
         let version = lease.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
         let Some(version) = version else { return false };
         let back = version < self.version;
@@ -436,10 +435,10 @@ impl Keeper {
         back
     }
 
-    fn wrote(&mut self, lease: Lease) {
-        witness::compare_clocks(&lease);
-        if self.look_at_version(&lease) {
-            error!(lease = self.life.place.pod, "{}", Failure::BackInTime);
+    fn record_write(&mut self, lease: Lease) {
+        clock_skew::compare_clocks(&lease);
+        if self.observe_version(&lease) {
+            error!(lease = self.life.place.pod, "{}", Failure::EtcdRestored);
         }
         let epoch = epoch(&lease);
         if self.held.is_none() && self.states.borrow().epoch != Some(epoch) {
@@ -459,11 +458,11 @@ impl Keeper {
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
             return warn!(%error, "cannot remove the witness file; leaving the Lease to expire");
         }
-        match timeout(ATTEMPT, self.write_release(held)).await {
+        match timeout(ATTEMPT_TIMEOUT, self.write_release(held)).await {
             Ok(Ok(())) => info!(lease = self.life.place.pod, "released the Lease"),
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
-                if !matches!(refusal::Failure::from(error), refusal::Failure::Unknown(_)) {
+                if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
                     // The Lease is certainly still held.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
@@ -491,21 +490,21 @@ impl Keeper {
 
 /// Runs a read with a fixed timeout, because admission webhooks do not delay reads.
 async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
-    Ok(timeout(ATTEMPT, request).await.map_err(|_| Failure::Silent)??)
+    Ok(timeout(ATTEMPT_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
 }
 
 /// Completes when the normal timeout of an attempt has passed and the broker has stopped.
-async fn stop_is_held_up(reports: &mut watch::Receiver<LeaseReport>) {
-    sleep(ATTEMPT).await;
+async fn until_stop_is_blocked(reports: &mut watch::Receiver<LeaseReport>) {
+    sleep(ATTEMPT_TIMEOUT).await;
     // A closed channel also means that the broker has stopped.
     let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;
 }
 
 /// Reads the previous incarnation's Lease. Returns `Some(None)` if there is none, and `None` if the read
 /// fails or times out.
-pub async fn left_behind(client: &Client, place: &Place) -> Option<Option<Lease>> {
+pub async fn read_previous_lease(client: &Client, place: &BrokerIdentity) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
-    timeout(ATTEMPT, leases.get_opt(&place.pod)).await.ok()?.ok()
+    timeout(ATTEMPT_TIMEOUT, leases.get_opt(&place.pod)).await.ok()?.ok()
 }
 
 fn parameters() -> PostParams {

@@ -12,26 +12,26 @@
 //! - It never acts on a partition state that is older than one it has seen (rule 13).
 //! - Every change of a partition state is a compare-and-swap (rule 1).
 
+mod api_error;
+mod broker_identity;
 mod catch_up;
-mod copy;
+mod cluster_copy;
+mod dynamic_config;
 mod elections;
-mod follow;
 mod forbidden;
+mod image_builder;
 mod index;
 mod isr;
 mod keys;
-mod known_users;
 mod lease;
 mod listeners;
-pub mod memory;
+pub mod metadata_cache;
+mod mirror_plans;
 mod mirrors;
 mod outage;
-mod picture;
-mod place;
-mod plans;
-mod refusal;
-mod settings;
+mod publisher;
 mod topics;
+mod user_cache;
 mod users;
 mod watches;
 
@@ -74,22 +74,28 @@ use tokio::{
 use uuid::Uuid;
 
 use catch_up::CatchUp;
-use follow::Follower;
+use dynamic_config::Settings;
+use image_builder::ImageBuilder;
 use isr::Isr;
-use known_users::KnownUsers;
-use lease::{Registration, record::Life, snapshots::Found};
+use lease::{Registration, record::Incarnation, snapshots::StartupEvidence};
 use listeners::Listeners;
-use memory::{Home, Memory, Remembered};
+use metadata_cache::{CacheLocation, CachedMetadata, MetadataCache};
+use mirror_plans::MirrorPlanCache;
 use mirrors::Mirrors;
-use picture::Picture;
-use plans::KnownPlans;
-use settings::Settings;
+use publisher::ImagePublisher;
 use topics::Topics;
+use user_cache::UserCache;
 use users::Users;
 
-pub use copy::CopyWatch;
+pub use broker_identity::{BrokerIdentity, KubernetesArgs};
+pub use cluster_copy::CopyWatch;
 pub use lease::{Registered, snapshots::Snapshot};
-pub use place::{KubernetesArgs, Place};
+#[doc(hidden)]
+pub use metadata_cache as memory;
+
+/// The former name of [`BrokerIdentity`].
+#[deprecated(note = "renamed to `BrokerIdentity`")]
+pub type Place = BrokerIdentity;
 
 /// Field manager of everything that brokers write.
 const MANAGER: &str = "milena-broker";
@@ -97,11 +103,11 @@ const MANAGER: &str = "milena-broker";
 const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 
 /// Timeout for connecting to the API server.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the start of a response, including that of a list or watch.
-const ANSWER: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle timeout within a response. It must be longer than a watch.
-const SILENCE: Duration = Duration::from_secs(40);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Why a broker cannot join the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +117,7 @@ pub enum StartError {
     Client(#[from] milena_kubeclient::Error),
     /// The metadata cache cannot be read.
     #[error(transparent)]
-    Memory(#[from] memory::FileError),
+    Memory(#[from] metadata_cache::FileError),
     /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
@@ -138,19 +144,19 @@ pub struct Kubernetes {
     users: Users,
     mirrors: Mirrors,
     isr: Isr,
-    owner: copy::Owner,
+    owner: cluster_copy::Owner,
     lineage: watch::Receiver<Lineage>,
     registration: Registration,
     /// The key pair with which this broker authenticates to its peers.
     key: KeyPair,
     /// Whether the on-disk cache is missing the latest metadata.
-    forgetful: Arc<AtomicBool>,
+    cache_is_behind: Arc<AtomicBool>,
     /// The cached metadata.
-    remembered: Arc<ArcSwap<Remembered>>,
+    remembered: Arc<ArcSwap<CachedMetadata>>,
     /// The leader epochs in which this broker led before it started.
     led: BTreeMap<PartitionKey, i32>,
     /// Background tasks, which are aborted on drop.
-    follower: Mutex<JoinSet<()>>,
+    tasks: Mutex<JoinSet<()>>,
 }
 
 impl Kubernetes {
@@ -163,7 +169,7 @@ impl Kubernetes {
     /// # Errors
     /// Only errors that waiting cannot fix. [`StartError::Outdated`] is returned before anything is changed.
     pub async fn start(
-        place: Place,
+        place: BrokerIdentity,
         generation: Generation,
         dirs: &LogDirs,
         internal_port: u16,
@@ -171,23 +177,27 @@ impl Kubernetes {
     ) -> Result<Kubernetes, StartError> {
         // A control plane node that vanishes does not close its connections, and TCP takes 15 minutes to give
         // up.
-        let api_server =
-            Access { connect: CONNECT, answer: Some(ANSWER), silence: Some(SILENCE), ..api_server };
+        let api_server = Access {
+            connect: CONNECT_TIMEOUT,
+            answer: Some(RESPONSE_TIMEOUT),
+            silence: Some(IDLE_TIMEOUT),
+            ..api_server
+        };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
         // This client is for essential writes, which must succeed however slow admission webhooks are. Each
         // write has its own timeout, because an idle timeout would count from the previous response.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
-        let (memory, found) =
-            (Memory::open(Home::in_all(dirs), place.broker, generation)?, Found::new(dirs, generation));
-        let mut left = lease::left_behind(&client, &place).await;
+        let (memory, found) = (
+            MetadataCache::open(CacheLocation::in_all(dirs), place.broker, generation)?,
+            StartupEvidence::new(dirs, generation),
+        );
+        let mut left = lease::read_previous_lease(&client, &place).await;
         if left.is_none() && found.has_past() && (found.is_copy() || memory.resume().is_none()) {
-            tracing::warn!(
-                "waiting for the API server: this broker cannot start from its cached metadata"
-            );
+            tracing::warn!("waiting for the API server: this broker cannot start from its cached metadata");
             while left.is_none() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
-                left = lease::left_behind(&client, &place).await;
+                left = lease::read_previous_lease(&client, &place).await;
             }
         }
         if let Some(snapshot) = left.as_ref().and_then(|left| found.judge(left.as_ref(), Timestamp::now())) {
@@ -198,40 +208,41 @@ impl Kubernetes {
         }
         let needs_lease = found.has_past() && !found.is_witnessed();
         let unchecked = (left.is_none() && found.has_past()).then_some(found);
-        let key = keys::of_this_life(dirs, left.is_some())?;
+        let key = keys::load_or_generate(dirs, left.is_some())?;
         let endpoint = Endpoint { port: internal_port, key: key.public() };
         let (api_client, namespace) = (client.clone(), place.namespace.clone());
         let index = Arc::new(RwLock::default());
-        let life = Life { identity: lease::identity(&place.pod), place: place.clone(), generation, endpoint };
-        let (forgetful, remembered, led) = (memory.behind(), memory.shared(), memory.led());
+        let life =
+            Incarnation { identity: lease::identity(&place.pod), place: place.clone(), generation, endpoint };
+        let (cache_is_behind, remembered, led) = (memory.behind(), memory.shared(), memory.led());
         let registration =
             Registration::start(api_server, life, memory.broker_epoch(), (dirs.opened().to_vec(), found))?;
-        let owner = copy::Owner::default();
+        let owner = cluster_copy::Owner::default();
         let topics =
             Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index))
                 .owned_by(owner.clone());
         let settings = Settings::new(client.clone(), &place);
         let (images, shown) = watch::channel(Arc::default());
         let users = Users::new(client.clone(), &place, shown.clone(), owner.clone());
-        let known_users = dirs.opened().first().map(|dir| KnownUsers::of(dir.path()));
+        let known_users = dirs.opened().first().map(|dir| UserCache::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
         let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
         let (versions, applied) = watch::channel(catch_up::Versions::default());
         let (catch_up, reader) =
             CatchUp::new(client.clone(), &place, applied, shown.clone(), Arc::clone(&index));
-        let picture = Picture::new(place.clone(), endpoint, index, objects);
-        let (lineage, reporter) = (picture.lineage(), registration.reporter());
+        let builder = ImageBuilder::new(place.clone(), endpoint, index, objects);
+        let (lineage, reporter) = (builder.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run());
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
         let main = dirs.opened().first().ok_or(StartError::Ended)?;
-        let plans = KnownPlans::remembered(main.path());
+        let plans = MirrorPlanCache::remembered(main.path());
         let needs_users = Arc::new(AtomicBool::new(false));
-        let follower = Follower {
-            picture,
+        let publisher = ImagePublisher {
+            builder,
             memory,
             known_users,
             plans,
@@ -243,7 +254,7 @@ impl Kubernetes {
             needs_users: needs_users.clone(),
             first: Some(first),
         };
-        tasks.spawn(follower.run(client.clone(), patient, place.clone(), registration.state()));
+        tasks.spawn(publisher.run(client.clone(), patient, place.clone(), registration.state()));
         seen.await.map_err(|_| StartError::Ended)?;
         let listeners = Listeners::remembered(main.path());
         let wanted = listeners.wanted();
@@ -263,10 +274,10 @@ impl Kubernetes {
             lineage,
             registration,
             key,
-            forgetful,
+            cache_is_behind,
             remembered,
             led,
-            follower: Mutex::new(tasks),
+            tasks: Mutex::new(tasks),
         })
     }
 
@@ -305,8 +316,8 @@ impl Kubernetes {
     pub async fn release(&self) {
         self.registration.release().await;
         // Wait for the tasks, because they may be blocked on disk I/O and must end before the runtime does.
-        let mut follower = std::mem::take(&mut *self.follower.lock());
-        follower.shutdown().await;
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
+        tasks.shutdown().await;
     }
 
     /// Fails while the image comes from the cache, which has topics but not the names of their KafkaTopics.
@@ -469,7 +480,7 @@ impl ControlPlane for Kubernetes {
     }
 
     fn is_remembered(&self) -> bool {
-        !self.forgetful.load(Ordering::Acquire)
+        !self.cache_is_behind.load(Ordering::Acquire)
     }
 
     fn soft_delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>> {

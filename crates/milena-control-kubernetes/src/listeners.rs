@@ -19,8 +19,8 @@ use tokio::{sync::watch, task::block_in_place, time::timeout};
 use tracing::{error, info, warn};
 
 use super::{
+    broker_identity::BrokerIdentity,
     lease::Registered,
-    place::Place,
     watches::{ObjectChange, watch_objects},
 };
 
@@ -64,7 +64,7 @@ impl Listeners {
     pub async fn start(
         mut self,
         client: &Client,
-        place: &Place,
+        place: &BrokerIdentity,
         registered: &watch::Receiver<Registered>,
         needed: Arc<AtomicBool>,
     ) -> impl Future<Output = ()> + Send + use<> {
@@ -101,7 +101,7 @@ impl Listeners {
             ObjectChange::Applied(secret) => {
                 self.seen = true;
                 let document = secret.data.as_ref().and_then(|data| data.get(KEY));
-                self.show(document.map(|bytes| bytes.0.as_slice()));
+                self.publish(document.map(|bytes| bytes.0.as_slice()));
             }
             ObjectChange::Gone(_) => {
                 warn!(
@@ -109,12 +109,12 @@ impl Listeners {
                 );
             }
             // The list did not contain the Secret, so the cached listeners no longer apply.
-            ObjectChange::Listed if !self.seen => self.show(None),
+            ObjectChange::Listed if !self.seen => self.publish(None),
             _ => {}
         }
     }
 
-    fn show(&self, document: Option<&[u8]>) {
+    fn publish(&self, document: Option<&[u8]>) {
         let served = match document.map(listeners::read).transpose() {
             Ok(served) => served.map(Arc::new),
             Err(refused) => {
@@ -141,7 +141,7 @@ impl Listeners {
 
 /// Returns whether the KafkaCluster has custom listeners. Returns true if the read fails, so that the
 /// listeners are kept.
-async fn is_wanted(client: &Client, place: &Place) -> bool {
+async fn is_wanted(client: &Client, place: &BrokerIdentity) -> bool {
     let clusters: Api<KafkaCluster> = Api::namespaced(client.clone(), &place.namespace);
     let found = clusters.get_opt(&place.cluster).await;
     found.map_or(true, |cluster| cluster.is_some_and(|cluster| cluster.spec.listeners.is_some()))

@@ -1,5 +1,5 @@
 //! Reads and updates KafkaMirrors on behalf of Kafka clients. They are not watched, because brokers act on
-//! [`crate::plans`].
+//! [`crate::mirror_plans`].
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    MANAGER, Place,
-    refusal::Failure,
-    topics::{Repeat, within},
+    BrokerIdentity, MANAGER,
+    api_error::Failure,
+    topics::{Retry, with_retries},
 };
 
 /// The KafkaMirrors of one cluster.
@@ -38,7 +38,7 @@ struct List {
 
 impl Mirrors {
     /// Creates a client for the KafkaMirrors of this broker's cluster.
-    pub fn new(client: Client, place: &Place) -> Mirrors {
+    pub fn new(client: Client, place: &BrokerIdentity) -> Mirrors {
         let path = Request::new(KafkaMirror::url_path(&(), Some(&place.namespace)));
         Mirrors { client, path, cluster: place.cluster.as_str().into() }
     }
@@ -52,7 +52,7 @@ impl Mirrors {
         let list = || async {
             self.client.request_text(self.path.list(&ours).map_err(kube::Error::BuildRequest)?).await
         };
-        let text = match within(Repeat::Always, list).await {
+        let text = match with_retries(Retry::Always, list).await {
             // Brokers get the RBAC permission with the cluster's first KafkaMirror, and older CRDs lack this
             // kind.
             Err(Failure::Refused(status)) if matches!(status.code, 403 | 404) => return Ok(Vec::new()),
@@ -87,7 +87,7 @@ impl Mirrors {
             let request = self.path.patch(name, &parameters, &change).map_err(kube::Error::BuildRequest)?;
             self.client.request_text(request).await
         };
-        within(Repeat::Always, patch).await?;
+        with_retries(Retry::Always, patch).await?;
         Ok(())
     }
 }

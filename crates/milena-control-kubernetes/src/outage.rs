@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_are_told_once_each() {
+    fn each_cause_appears_once() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let error = kube::Error::Service(Box::new(refused));
         assert_eq!(causes(&error), "ServiceError: connection refused");
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_told_once() {
+    fn an_outage_is_reported_once() {
         let mut outage = Outage::default();
         assert!(outage.ends().is_none());
         assert!(outage.begins());

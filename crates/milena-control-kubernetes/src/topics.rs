@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 use super::{
     MANAGER,
-    copy::Owner,
+    api_error::Failure,
+    cluster_copy::Owner,
     index::{Entry, Index},
-    refusal::Failure,
 };
 
 /// Timeout for a request, including retries.
@@ -26,14 +26,14 @@ const TOPIC_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between attempts while the API server is unreachable.
 const TOPIC_REQUEST_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of attempts for an update that conflicts with other writers.
-const CONFLICTS: usize = 8;
+const MAX_CONFLICTS: usize = 8;
 
 /// The KafkaTopics of one cluster.
 pub struct Topics {
     api: Api<KafkaTopic>,
     cluster: String,
     /// This broker's pod name, for the `CREATED_BY` annotation.
-    maker: String,
+    created_by: String,
     index: Arc<RwLock<Index>>,
     owner: Owner,
 }
@@ -44,11 +44,17 @@ impl Topics {
         client: Client,
         namespace: &str,
         cluster: &str,
-        maker: &str,
+        created_by: &str,
         index: Arc<RwLock<Index>>,
     ) -> Topics {
         let api = Api::namespaced(client, namespace);
-        Topics { api, cluster: cluster.to_owned(), maker: maker.to_owned(), index, owner: Owner::default() }
+        Topics {
+            api,
+            cluster: cluster.to_owned(),
+            created_by: created_by.to_owned(),
+            index,
+            owner: Owner::default(),
+        }
     }
 
     /// Sets the owner of new objects. It applies once `owner` has a value.
@@ -77,8 +83,8 @@ impl Topics {
         for name in former.into_iter().chain(new) {
             let object = self.object(&name, topic);
             let parameters = parameters();
-            match within(Repeat::Undone, || self.api.create(&parameters, &object)).await {
-                Ok(made) => return made.topic_id().ok_or_else(|| nameless(&name)),
+            match with_retries(Retry::IfNotApplied, || self.api.create(&parameters, &object)).await {
+                Ok(made) => return made.topic_id().ok_or_else(|| missing_uid(&name)),
                 Err(Failure::Refused(status)) if status.code == 409 => {}
                 Err(failure) => return Err(failure.into()),
             }
@@ -95,7 +101,7 @@ impl Topics {
 
     /// Fails with TOPIC_ALREADY_EXISTS if the API server has a KafkaTopic named `object` that describes `topic`.
     async fn check_free(&self, object: &str, topic: &str) -> Result<(), Refusal> {
-        let found = within(Repeat::Always, || self.api.get_opt(object)).await.map_err(Refusal::from)?;
+        let found = with_retries(Retry::Always, || self.api.get_opt(object)).await.map_err(Refusal::from)?;
         if found.is_some_and(|found| self.is_topic(&found, topic)) {
             Err(exists(topic, object))
         } else {
@@ -190,7 +196,7 @@ impl Topics {
             preconditions: Some(Preconditions { uid, resource_version: None }),
             ..Default::default()
         };
-        match within(Repeat::Always, || self.api.delete(&name, &parameters)).await {
+        match with_retries(Retry::Always, || self.api.delete(&name, &parameters)).await {
             Ok(_) => Ok(deleted),
             // The object was deleted, and possibly re-created by another client.
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(None),
@@ -207,8 +213,9 @@ impl Topics {
     ) -> Result<(), Refusal> {
         let Some((name, _)) = self.find(id) else { return Err(gone(id)) };
         let mut last = None;
-        for _ in 0..CONFLICTS {
-            let found = within(Repeat::Always, || self.api.get_opt(&name)).await.map_err(Refusal::from)?;
+        for _ in 0..MAX_CONFLICTS {
+            let found =
+                with_retries(Retry::Always, || self.api.get_opt(&name)).await.map_err(Refusal::from)?;
             let topic = found.filter(|topic| topic.topic_id() == Some(id)).ok_or_else(|| gone(id))?;
             let Some(merge) = change(&topic)? else { return Ok(()) };
             let version = topic.resource_version();
@@ -223,7 +230,7 @@ impl Topics {
             });
             let parameters =
                 PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-            match within(Repeat::Always, || self.api.patch(&name, &parameters, &patch)).await {
+            match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
                 Ok(_) => return Ok(()),
                 Err(Failure::Refused(status)) if status.code == 409 => last = Some(Failure::Refused(status)),
                 Err(failure) => return Err(failure.into()),
@@ -245,7 +252,7 @@ impl Topics {
             config: topic.config.clone(),
         };
         let mut annotations = topic.annotations().unwrap_or_default();
-        annotations.insert(CREATED_BY.to_owned(), self.maker.clone());
+        annotations.insert(CREATED_BY.to_owned(), self.created_by.clone());
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
@@ -285,15 +292,15 @@ fn parameters() -> PostParams {
 
 /// When a request may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Repeat {
+pub(super) enum Retry {
     /// After any transient failure, because the request is idempotent.
     Always,
     /// Only if it certainly had no effect.
-    Undone,
+    IfNotApplied,
 }
 
 /// Calls the API server, and retries transient failures for up to [`TOPIC_REQUEST_TIMEOUT`].
-pub(super) async fn within<T, F>(repeat: Repeat, call: impl Fn() -> F) -> Result<T, Failure>
+pub(super) async fn with_retries<T, F>(repeat: Retry, call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = kube::Result<T>>,
 {
@@ -305,14 +312,14 @@ where
             Ok(Err(error)) => Failure::from(error),
             Err(_) => {
                 // For an idempotent request, the outcome of the interrupted attempt does not matter.
-                let known = last.filter(|_| repeat == Repeat::Always);
+                let known = last.filter(|_| repeat == Retry::Always);
                 let silence = || Failure::Unknown(format!("no response within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));
             }
         };
         let again = match failure {
             Failure::Unreachable(_) => true,
-            Failure::Unknown(_) => repeat == Repeat::Always,
+            Failure::Unknown(_) => repeat == Retry::Always,
             Failure::Refused(_) => false,
         };
         if !again || Instant::now() + TOPIC_REQUEST_RETRY_DELAY >= deadline {
@@ -335,7 +342,7 @@ fn gone(id: Uuid) -> Refusal {
     Refusal::new(ResponseError::UnknownTopicOrPartition, message)
 }
 
-fn nameless(object: &str) -> Refusal {
+fn missing_uid(object: &str) -> Refusal {
     let message = format!("The API server created KafkaTopic {object} without a UID.");
     Refusal::new(ResponseError::UnknownServerError, message)
 }

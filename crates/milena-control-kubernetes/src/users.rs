@@ -32,16 +32,16 @@ use serde_json::{Map, Value, json};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
-    MANAGER, Place,
-    copy::Owner,
-    refusal::Failure,
-    topics::{CREATED_BY, Repeat, within},
+    BrokerIdentity, MANAGER,
+    api_error::Failure,
+    cluster_copy::Owner,
+    topics::{CREATED_BY, Retry, with_retries},
 };
 
 /// Maximum number of retries after a conflict.
-const CONFLICTS: u64 = 64;
+const MAX_CONFLICTS: u64 = 64;
 /// Maximum delay before a retry, in milliseconds. The delay is random, so that brokers do not conflict again.
-const LONGEST_PAUSE: u64 = 100;
+const MAX_RETRY_DELAY_MS: u64 = 100;
 
 /// The users of one cluster.
 pub struct Users {
@@ -50,7 +50,7 @@ pub struct Users {
     secrets: Api<Secret>,
     cluster: String,
     /// This broker's pod name, for the `CREATED_BY` annotation.
-    maker: String,
+    created_by: String,
     images: watch::Receiver<Arc<ClusterImage>>,
     owner: Owner,
 }
@@ -59,7 +59,7 @@ impl Users {
     /// Creates a client for the users of this broker's cluster, which it looks up in `images`.
     pub fn new(
         client: Client,
-        place: &Place,
+        place: &BrokerIdentity,
         images: watch::Receiver<Arc<ClusterImage>>,
         owner: Owner,
     ) -> Users {
@@ -68,7 +68,7 @@ impl Users {
             clusters: Api::namespaced(client.clone(), &place.namespace),
             secrets: Api::namespaced(client, &place.namespace),
             cluster: place.cluster.clone(),
-            maker: place.pod.clone(),
+            created_by: place.pod.clone(),
             images,
             owner,
         }
@@ -104,7 +104,7 @@ impl Users {
                 Err(failure) => return Err(failure.into()),
             }
             // Another broker created the object first, or it describes another user.
-            let other = within(Repeat::Always, || self.users.get_opt(&name)).await?;
+            let other = with_retries(Retry::Always, || self.users.get_opt(&name)).await?;
             let is_it = |other: &KafkaUser| other.cluster_name() == self.cluster && other.user_name() == user;
             if other.is_some_and(|other| is_it(&other)) {
                 return self.edit(&name, edit).await;
@@ -121,13 +121,13 @@ impl Users {
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
-            annotations: Some([(CREATED_BY.to_owned(), self.maker.clone())].into()),
+            annotations: Some([(CREATED_BY.to_owned(), self.created_by.clone())].into()),
             owner_references: self.owner.lock().clone().map(|owner| vec![owner]),
             ..ObjectMeta::default()
         };
         let object = KafkaUser { metadata, spec, status: None };
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-        within(Repeat::Undone, || self.users.create(&parameters, &object)).await.map(|_| ())
+        with_retries(Retry::IfNotApplied, || self.users.create(&parameters, &object)).await.map(|_| ())
     }
 
     /// Writes a whole KafkaUser, or deletes it.
@@ -137,7 +137,7 @@ impl Users {
     pub async fn put(&self, name: &str, spec: Option<KafkaUserSpec>) -> Result<(), Refusal> {
         let Some(spec) = spec.map(|spec| KafkaUserSpec { cluster: self.cluster.clone(), ..spec }) else {
             let parameters = DeleteParams::default();
-            return match within(Repeat::Always, || self.users.delete(name, &parameters)).await {
+            return match with_retries(Retry::Always, || self.users.delete(name, &parameters)).await {
                 Err(Failure::Refused(status)) if status.code == 404 => Ok(()),
                 deleted => Ok(deleted.map(|_| ())?),
             };
@@ -157,7 +157,7 @@ impl Users {
         }
         let unchanged = Preconditions { uid: user.uid(), resource_version: user.resource_version() };
         let parameters = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
-        match within(Repeat::Always, || self.users.delete(name, &parameters)).await {
+        match with_retries(Retry::Always, || self.users.delete(name, &parameters)).await {
             Ok(_) => Ok(()),
             // The object was deleted or updated meanwhile.
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(()),
@@ -196,19 +196,20 @@ impl Users {
         let (name, parameters) = (names::credentials_secret(&self.cluster), parameters());
         let mut attempts = 0;
         loop {
-            let secret = within(Repeat::Always, || self.secrets.get_opt(&name)).await?.ok_or_else(|| {
-                let message = format!(
-                    "The operator has not created Secret {name} yet; check the KafkaCluster's conditions."
-                );
-                Refusal::new(ResponseError::NotController, message)
-            })?;
+            let secret =
+                with_retries(Retry::Always, || self.secrets.get_opt(&name)).await?.ok_or_else(|| {
+                    let message = format!(
+                        "The operator has not created Secret {name} yet; check the KafkaCluster's conditions."
+                    );
+                    Refusal::new(ResponseError::NotController, message)
+                })?;
             let known = secret.data.as_ref().and_then(|data| data.get(&key));
             let known = known.and_then(|entry| serde_json::from_slice::<UserCredentials>(&entry.0).ok());
             let new = edited_credentials(known.as_ref(), user, edit);
             let entry = new.and_then(|new| serde_json::to_vec(&new).ok()).map(ByteString);
             let version = json!({ "resourceVersion": secret.resource_version() });
             let patch = Patch::Merge(json!({ "metadata": version, "data": { key.as_str(): entry } }));
-            match within(Repeat::Always, || self.secrets.patch(&name, &parameters, &patch)).await {
+            match with_retries(Retry::Always, || self.secrets.patch(&name, &parameters, &patch)).await {
                 Ok(_) => return Ok(()),
                 Err(failure) => pause(failure, &mut attempts).await?,
             }
@@ -234,9 +235,9 @@ fn parameters() -> PatchParams {
 /// exhausted.
 async fn pause(failure: Failure, attempts: &mut u64) -> Result<(), Refusal> {
     match failure {
-        Failure::Refused(status) if status.code == 409 && *attempts < CONFLICTS => {
+        Failure::Refused(status) if status.code == 409 && *attempts < MAX_CONFLICTS => {
             *attempts += 1;
-            let pause = RandomState::new().hash_one(*attempts) % LONGEST_PAUSE;
+            let pause = RandomState::new().hash_one(*attempts) % MAX_RETRY_DELAY_MS;
             sleep(Duration::from_millis(pause)).await;
             Ok(())
         }
@@ -252,7 +253,7 @@ where
 {
     let (mut attempts, parameters) = (0, parameters());
     loop {
-        let Some(found) = within(Repeat::Always, || api.get_opt(name)).await? else { return Ok(None) };
+        let Some(found) = with_retries(Retry::Always, || api.get_opt(name)).await? else { return Ok(None) };
         let mut changed = found.clone();
         change(&mut changed);
         let spec = |object: &K| {
@@ -262,7 +263,7 @@ where
         let Some(difference) = difference(&spec(&found), &spec(&changed)) else { return Ok(Some(found)) };
         let version = json!({ "resourceVersion": found.resource_version() });
         let patch = Patch::Merge(json!({ "metadata": version, "spec": difference }));
-        match within(Repeat::Always, || api.patch(name, &parameters, &patch)).await {
+        match with_retries(Retry::Always, || api.patch(name, &parameters, &patch)).await {
             Ok(after) => return Ok(Some(after)),
             Err(failure) => pause(failure, &mut attempts).await?,
         }
@@ -292,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_merged_is_what_differs() {
+    fn the_patch_contains_only_differences() {
         let old = json!({ "a": 1, "b": { "c": [1], "d": 2 }, "e": { "f": 1 } });
         assert_eq!(difference(&old, &old), None);
         let new = json!({ "a": 1, "b": { "c": [1, 2], "d": 2 }, "g": { "h": 1 } });

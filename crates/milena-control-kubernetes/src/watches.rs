@@ -31,21 +31,21 @@ use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 use super::{
+    broker_identity::BrokerIdentity,
     catch_up::version_of,
     forbidden::Forbidden,
     lease::Registered,
     outage::{Outage, causes},
-    place::Place,
 };
 
-pub use leases::operator_judges;
+pub use leases::operator_detects_failures;
 
 /// Duration of one watch request in seconds. A silently dropped connection is noticed when it ends.
 const WATCH_SECONDS: u32 = 30;
 
 /// Delay between the deletion of a custom resource and the check that its CRD still exists. When a CRD is
 /// deleted, the API server deletes its objects one by one and updates discovery slightly later.
-const DOUBT: Duration = Duration::from_secs(1);
+const CRD_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The events of one watch.
 type Events<K> = BoxStream<'static, watcher::Result<Event<Guarded<K>>>>;
@@ -90,7 +90,7 @@ pub enum ObjectChange<K> {
 /// far in the future.
 pub fn changes(
     client: &Client,
-    place: &Place,
+    place: &BrokerIdentity,
     registered: tokio::sync::watch::Receiver<Registered>,
     needs_users: Arc<AtomicBool>,
 ) -> impl Stream<Item = Change> + Send + Unpin + use<> {
@@ -113,7 +113,7 @@ pub fn changes(
             })
             .map(Change::Cluster)
             .boxed(),
-        watch_again_and_again(client, &registered, None, Box::new(move || leases.events()))
+        watch_with_restarts(client, &registered, None, Box::new(move || leases.events()))
             .map(Change::Lease)
             .boxed(),
         watch_objects(client, namespace, of_cluster, &registered, None).map(Change::Partitions).boxed(),
@@ -151,7 +151,7 @@ where
         + 'static,
 {
     let api: Api<Guarded<K>> = Api::namespaced(client.clone(), namespace);
-    watch_again_and_again(client, registered, needed, Box::new(move || events(&api, config.clone())))
+    watch_with_restarts(client, registered, needed, Box::new(move || events(&api, config.clone())))
 }
 
 /// Lists the objects and then watches them, with backoff.
@@ -162,7 +162,7 @@ where
     watcher(api.clone(), config.timeout(WATCH_SECONDS)).backoff(WatchBackoff::default()).boxed()
 }
 
-fn watch_again_and_again<K>(
+fn watch_with_restarts<K>(
     client: &Client,
     registered: &tokio::sync::watch::Receiver<Registered>,
     needed: Option<Arc<AtomicBool>>,
@@ -206,9 +206,9 @@ impl<K: Resource<DynamicType = ()>> Watch<K> {
             if let Some(change) = self.seen.pop_front() {
                 return Some(change);
             }
-            let doubt = self.objects.doubted_until;
+            let doubt = self.objects.crd_check_at;
             tokio::select! {
-                event = self.events.next() => self.seen.extend(self.objects.changes_by(event?)),
+                event = self.events.next() => self.seen.extend(self.objects.apply_event(event?)),
                 () = sleep_until(doubt.unwrap_or_else(Instant::now).into()), if doubt.is_some() => {
                     let is_defined = is_defined::<K>(&self.client).await;
                     self.seen.extend(self.objects.settle(is_defined));
@@ -239,9 +239,9 @@ struct Objects<K> {
     listed: HashSet<String>,
     /// Highest resourceVersion in the list that is being received.
     listed_version: u64,
-    /// Deleted objects that are not reported until the CRD is checked at `doubted_until`.
-    doubted: HashSet<String>,
-    doubted_until: Option<Instant>,
+    /// Deleted objects that are not reported until the CRD is checked at `crd_check_at`.
+    pending_deletions: HashSet<String>,
+    crd_check_at: Option<Instant>,
     /// Whether the CRD was deleted. Objects missing from the next list then do not count as deleted.
     undefined: bool,
     outage: Outage,
@@ -257,8 +257,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
             known: HashSet::new(),
             listed: HashSet::new(),
             listed_version: 0,
-            doubted: HashSet::new(),
-            doubted_until: None,
+            pending_deletions: HashSet::new(),
+            crd_check_at: None,
             undefined: false,
             outage: Outage::default(),
             forbidden: Forbidden::default(),
@@ -267,10 +267,10 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         }
     }
 
-    fn changes_by(&mut self, event: watcher::Result<Event<Guarded<K>>>) -> Vec<ObjectChange<K>> {
+    fn apply_event(&mut self, event: watcher::Result<Event<Guarded<K>>>) -> Vec<ObjectChange<K>> {
         let event = match event {
             Ok(event) => event,
-            Err(error) => return self.broke(&error),
+            Err(error) => return self.handle_error(&error),
         };
         // `Init` is emitted before the API server has responded.
         if !matches!(event, Event::Init) {
@@ -315,7 +315,7 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         let name = object.name_any();
         match object.0 {
             Ok(object) => {
-                self.doubted.remove(&name);
+                self.pending_deletions.remove(&name);
                 self.known.insert(name);
                 vec![ObjectChange::Applied(Box::new(object))]
             }
@@ -329,8 +329,8 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
 
     fn gone(&mut self, name: String) -> Option<ObjectChange<K>> {
         if K::group(&()) == GROUP && self.known.contains(&name) {
-            self.doubted.insert(name);
-            self.doubted_until.get_or_insert_with(|| Instant::now() + DOUBT);
+            self.pending_deletions.insert(name);
+            self.crd_check_at.get_or_insert_with(|| Instant::now() + CRD_CHECK_DELAY);
             return None;
         }
         self.known.remove(&name).then_some(ObjectChange::Gone(name))
@@ -338,19 +338,22 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
 
     /// Reports the pending deletions if the CRD still exists. Otherwise the objects keep their last state.
     fn settle(&mut self, is_defined: Option<bool>) -> Vec<ObjectChange<K>> {
-        self.doubted_until = is_defined.is_none().then(|| Instant::now() + DOUBT);
+        self.crd_check_at = is_defined.is_none().then(|| Instant::now() + CRD_CHECK_DELAY);
         let Some(is_defined) = is_defined else { return Vec::new() };
-        let doubted = std::mem::take(&mut self.doubted);
-        if !is_defined && !doubted.is_empty() {
-            warn!(kind = %K::kind(&()), count = doubted.len(), "objects were deleted together with their CRD; keeping their cached state");
+        let pending_deletions = std::mem::take(&mut self.pending_deletions);
+        if !is_defined && !pending_deletions.is_empty() {
+            warn!(
+                kind = %K::kind(&()), count = pending_deletions.len(),
+                "objects were deleted together with their CRD; keeping their cached state"
+            );
             self.undefined = true;
             return Vec::new();
         }
-        let gone = doubted.into_iter().filter(|name| self.known.remove(name));
+        let gone = pending_deletions.into_iter().filter(|name| self.known.remove(name));
         gone.map(ObjectChange::Gone).collect()
     }
 
-    fn broke(&mut self, error: &watcher::Error) -> Vec<ObjectChange<K>> {
+    fn handle_error(&mut self, error: &watcher::Error) -> Vec<ObjectChange<K>> {
         let is_refused = is_refused(error);
         self.undefined |= K::group(&()) == GROUP && is_undefined(error);
         let is_forbidden = code(error) == Some(403);

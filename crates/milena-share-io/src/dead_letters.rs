@@ -41,7 +41,7 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_jitter()
     .without_max_times();
 /// Timeout for replicating one append, in milliseconds.
-const REPLICATED_MS: u16 = 10_000;
+const REPLICATION_TIMEOUT_MS: u16 = 10_000;
 /// Timeout and poll interval for reading a record from the bucket.
 const BUCKET_WAITS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(20));
 const PRODUCE_VERSION: i16 = 9;
@@ -53,7 +53,7 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 const OVERHEADS: (usize, usize) = (32, 4);
 
 /// A range of records with the same delivery count and cause of failure.
-struct Letters {
+struct FailedRange {
     offsets: Range<i64>,
     deliveries: i16,
     cause: Cause,
@@ -85,7 +85,7 @@ async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     queue.look(&mut |records| {
         version = records.version();
         let letters = records.dead_letters();
-        all.extend(letters.map(|(run, cause)| Letters {
+        all.extend(letters.map(|(run, cause)| FailedRange {
             offsets: run.offsets.clone(),
             deliveries: run.deliveries,
             cause,
@@ -118,7 +118,7 @@ fn archive(queues: &Queues, queue: &Queue, offsets: &[Range<i64>]) {
 async fn write(
     queues: &Queues,
     queue: &Queue,
-    all: &[Letters],
+    all: &[FailedRange],
     destination: Destination,
 ) -> Result<(), Refusal> {
     let Destination { settings, index, max_bytes } = destination;
@@ -149,7 +149,7 @@ async fn write(
             }
             batch
                 .append(clock::now_ms(), original.key.as_deref(), original.value.as_deref(), &headers)
-                .map_err(|error| unfit(&error))?;
+                .map_err(|error| invalid_config(&error))?;
             causes.push((offset, letters.cause));
             bytes += size;
         }
@@ -165,7 +165,7 @@ async fn send(
     batch: BatchBuilder,
     causes: Vec<(i64, Cause)>,
 ) -> Result<(), Refusal> {
-    produce(queues, name, index, batch.build().map_err(|error| unfit(&error))?).await?;
+    produce(queues, name, index, batch.build().map_err(|error| invalid_config(&error))?).await?;
     let mut written: Vec<Range<i64>> = Vec::new();
     for (offset, cause) in causes {
         queues.metrics.count_dead_letter(cause);
@@ -178,7 +178,7 @@ async fn send(
     Ok(())
 }
 
-fn header_texts(queue: &Queue, letters: &Letters, offset: i64) -> [(&'static str, String); 6] {
+fn header_texts(queue: &Queue, letters: &FailedRange, offset: i64) -> [(&'static str, String); 6] {
     let message = match letters.cause {
         Cause::Rejected => "Offset rejected by client.",
         Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
@@ -193,7 +193,7 @@ fn header_texts(queue: &Queue, letters: &Letters, offset: i64) -> [(&'static str
     ]
 }
 
-fn unfit(why: &dyn std::fmt::Display) -> Refusal {
+fn invalid_config(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(ResponseError::InvalidConfig, why.to_string())
 }
 
@@ -228,7 +228,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
         let why = format!(
             "the dead-letter topic '{name}' must begin with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"
         );
-        return Err(unfit(&why));
+        return Err(invalid_config(&why));
     }
     let known: Option<Arc<Topic>> = node.view().image.topic(name).cloned();
     let topic = match known {
@@ -245,12 +245,14 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
             let why = format!(
                 "the dead-letter topic '{name}' does not exist: create it, or set errors.deadletterqueue.auto.create.topics.enable"
             );
-            return Err(unfit(&why));
+            return Err(invalid_config(&why));
         }
     };
     let topic_config = TopicConfig::resolve(&config, &topic.config);
     if !topic_config.takes_dead_letters {
-        return Err(unfit(&format!("the topic '{name}' needs errors.deadletterqueue.group.enable=true")));
+        return Err(invalid_config(&format!(
+            "the topic '{name}' needs errors.deadletterqueue.group.enable=true"
+        )));
     }
     let index = queue.key.partition.checked_rem(topic.partition_count()).unwrap_or(0);
     Ok(Destination { settings, index, max_bytes: topic_config.max_message_bytes })
@@ -259,7 +261,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
 /// Appends a batch, locally or through its leader, and waits until all in-sync replicas have it.
 async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Result<(), Refusal> {
     let late = |why: String| Refusal::new(ResponseError::RequestTimedOut, why);
-    let patience = Duration::from_millis(REPLICATED_MS.into());
+    let patience = Duration::from_millis(REPLICATION_TIMEOUT_MS.into());
     let leader = queues.node.view().image.leader(name, index);
     let leader = leader.ok_or_else(|| late(format!("{name}-{index} has no leader")))?;
     if leader == queues.node.id {
@@ -268,7 +270,9 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
         let produced =
             replica.produce(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch).map_err(refusal)?;
         let replicated = timeout(patience, replica.replicated(&produced)).await;
-        return replicated.map_err(|_| late(format!("{name}-{index} was not replicated in time")))?.map_err(refusal);
+        return replicated
+            .map_err(|_| late(format!("{name}-{index} was not replicated in time")))?
+            .map_err(refusal);
     }
     let partition = PartitionProduceData::default().with_index(index).with_records(Some(records));
     let topic = TopicProduceData::default()
@@ -276,7 +280,7 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
         .with_partition_data(vec![partition]);
     let request = ProduceRequest::default()
         .with_acks(-1)
-        .with_timeout_ms(REPLICATED_MS.into())
+        .with_timeout_ms(REPLICATION_TIMEOUT_MS.into())
         .with_topic_data(vec![topic]);
     let answer = queues.coordinators.peers().ask(leader, PRODUCE_VERSION, &request, 2 * patience).await;
     let answer = answer.map_err(|why| late(format!("broker {leader}: {why}")))?;

@@ -33,13 +33,13 @@ use milena_replicas::{Partition, Reach};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use queue::{Place, Queue};
+use queue::{Queue, QueueHandle};
 
 pub use metrics::QueueMetrics;
-pub use queue::{Unwritten, led_replica};
+pub use queue::{PendingAcknowledgements, led_replica};
 pub use read::Delivery;
 pub use session::{
-    Asking, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, Look, Outcome, PartitionId, Session,
+    ConnectionSessions, FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Session,
 };
 
 /// The share sessions and queues of this broker.
@@ -169,15 +169,15 @@ impl Queues {
     }
 
     /// Joins the queue of a partition that this broker leads, and creates the queue if necessary.
-    fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> Place {
+    fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> QueueHandle {
         let mut queues = self.queues.lock();
-        if let Some(place) = queues.get(&key).filter(|queue| queue.is_of(replica)).and_then(Queue::join) {
-            return place;
+        if let Some(handle) = queues.get(&key).filter(|queue| queue.is_of(replica)).and_then(Queue::join) {
+            return handle;
         }
-        let (queue, place) = Queue::new(key.clone(), replica.clone());
+        let (queue, handle) = Queue::new(key.clone(), replica.clone());
         queues.insert(key, queue.clone());
         tokio::spawn(task::run(self.clone(), queue));
-        place
+        handle
     }
 
     fn forget(&self, queue: &Arc<Queue>) {
@@ -187,3 +187,15 @@ impl Queues {
         }
     }
 }
+
+/// The former name of [`FetchParams`].
+#[deprecated(note = "renamed to `FetchParams`")]
+pub type Asking<'a> = FetchParams<'a>;
+
+/// The former name of [`FetchAttempt`].
+#[deprecated(note = "renamed to `FetchAttempt`")]
+pub type Look = FetchAttempt;
+
+/// The former name of [`PendingAcknowledgements`].
+#[deprecated(note = "renamed to `PendingAcknowledgements`")]
+pub type Unwritten = PendingAcknowledgements;

@@ -32,7 +32,11 @@ impl QueueMetrics {
     pub fn register(registry: &mut Registry) -> QueueMetrics {
         let metrics = QueueMetrics::default();
         let counters = [
-            ("share_delivered_records", "Records delivered to share consumers, including redeliveries", &metrics.delivered),
+            (
+                "share_delivered_records",
+                "Records delivered to share consumers, including redeliveries",
+                &metrics.delivered,
+            ),
             ("share_expired_locks", "Records whose acquisition lock expired", &metrics.expired),
             (
                 "share_lost_dead_letters",
@@ -57,7 +61,11 @@ impl QueueMetrics {
                 "Share partitions loaded on this broker, one per group and partition",
                 &metrics.partitions,
             ),
-            ("share_in_flight_records", "Records between the start and end offsets of the share partitions", &metrics.in_flight),
+            (
+                "share_in_flight_records",
+                "Records between the start and end offsets of the share partitions",
+                &metrics.in_flight,
+            ),
             (
                 "share_waiting_dead_letters",
                 "Records whose dead letter is not written yet",

@@ -22,7 +22,7 @@ use super::{PartitionId, Queues, Settings};
 
 /// Time that an acknowledgement waits for the share coordinator. It is shorter than the clients' request
 /// timeout.
-const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A share partition at its leader.
 pub(super) struct Queue {
@@ -62,19 +62,19 @@ pub(super) struct Inner {
     usable_from: u64,
     written: u64,
     has_ended: bool,
-    line: VecDeque<Arc<Notify>>,
+    waiters: VecDeque<Arc<Notify>>,
     /// Fetches that wait for the state to be loaded or persisted.
-    held_up: Vec<Arc<Notify>>,
+    blocked: Vec<Arc<Notify>>,
 }
 
 /// A session's reference to a queue, which keeps the queue loaded.
-pub(super) struct Place {
+pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
     /// The session gets nothing before this version is written: the group may have been reset since the queue was loaded.
     usable_from: u64,
 }
 
-impl Drop for Place {
+impl Drop for QueueHandle {
     fn drop(&mut self) {
         let mut inner = self.queue.inner.lock();
         inner.sessions = inner.sessions.saturating_sub(1);
@@ -85,13 +85,13 @@ impl Drop for Place {
 }
 
 /// Acknowledgements that the leader has applied and the share coordinator may not have persisted yet.
-pub struct Unwritten {
+pub struct PendingAcknowledgements {
     queue: Arc<Queue>,
     version: u64,
     deadline: Instant,
 }
 
-impl Unwritten {
+impl PendingAcknowledgements {
     /// Waits until the acknowledgements are persisted.
     ///
     /// # Errors
@@ -139,7 +139,7 @@ fn unknown_partition() -> Refusal {
 
 impl Queue {
     /// Creates an unloaded queue and the handle for its first session.
-    pub(super) fn new(key: SharePartitionKey, replica: Arc<Partition>) -> (Arc<Queue>, Place) {
+    pub(super) fn new(key: SharePartitionKey, replica: Arc<Partition>) -> (Arc<Queue>, QueueHandle) {
         let queue = Arc::new(Queue {
             key,
             leader_epoch: replica.state().leader_epoch,
@@ -151,11 +151,11 @@ impl Queue {
             failed: Notify::new(),
             began: Instant::now(),
         });
-        (queue.clone(), Place { queue, usable_from: 0 })
+        (queue.clone(), QueueHandle { queue, usable_from: 0 })
     }
 
     /// Returns a handle for another session, or `None` if the queue has ended.
-    pub(super) fn join(self: &Arc<Self>) -> Option<Place> {
+    pub(super) fn join(self: &Arc<Self>) -> Option<QueueHandle> {
         let mut inner = self.inner.lock();
         if inner.has_ended {
             return None;
@@ -163,7 +163,7 @@ impl Queue {
         inner.sessions += 1;
         let usable_from = inner.records.as_mut().map_or(0, SharePartition::ask_for_write);
         self.changed.notify_one();
-        Some(Place { queue: self.clone(), usable_from })
+        Some(QueueHandle { queue: self.clone(), usable_from })
     }
 
     /// Returns whether the queue belongs to this replica, and no other broker has led since the queue was
@@ -240,12 +240,12 @@ impl Queue {
     /// Wakes the first waiting fetch if records are available.
     pub(super) fn wake_next(&self, settings: &Settings) {
         let mut inner = self.inner.lock();
-        if inner.line.is_empty() {
+        if inner.waiters.is_empty() {
             return;
         }
         let next = inner.records.as_ref().and_then(|records| records.next_offset(&settings.limits));
         if next.is_some_and(|next| next < self.readable_end(settings))
-            && let Some(first) = inner.line.pop_front()
+            && let Some(first) = inner.waiters.pop_front()
         {
             first.notify_one();
         }
@@ -253,10 +253,10 @@ impl Queue {
 
     /// Removes a finished fetch and wakes the next one, because the fetch may have left records that it was
     /// woken for.
-    pub(super) fn leave_line(&self, fetch: &Arc<Notify>, settings: &Settings) {
+    pub(super) fn remove_waiter(&self, fetch: &Arc<Notify>, settings: &Settings) {
         let mut inner = self.inner.lock();
-        inner.line.retain(|other| !Arc::ptr_eq(other, fetch));
-        inner.held_up.retain(|other| !Arc::ptr_eq(other, fetch));
+        inner.waiters.retain(|other| !Arc::ptr_eq(other, fetch));
+        inner.blocked.retain(|other| !Arc::ptr_eq(other, fetch));
         drop(inner);
         self.wake_next(settings);
     }
@@ -265,7 +265,7 @@ impl Queue {
     pub(super) fn mark_written(&self, version: u64) {
         let mut inner = self.inner.lock();
         inner.written = version;
-        inner.held_up.drain(..).for_each(|fetch| fetch.notify_one());
+        inner.blocked.drain(..).for_each(|fetch| fetch.notify_one());
         drop(inner);
         self.written.send_modify(|written| written.version = version);
     }
@@ -276,7 +276,7 @@ impl Queue {
         self.written.send_modify(|written| {
             written.end.get_or_insert(why);
         });
-        inner.line.drain(..).chain(inner.held_up.drain(..)).for_each(|fetch| fetch.notify_one());
+        inner.waiters.drain(..).chain(inner.blocked.drain(..)).for_each(|fetch| fetch.notify_one());
     }
 
     /// Returns why the queue ended, if it has.
@@ -294,7 +294,7 @@ impl Queue {
     }
 }
 
-impl Place {
+impl QueueHandle {
     /// Returns the offsets that a fetch should read, if any, and registers the fetch as waiting.
     pub(super) fn offsets_to_read(
         &self,
@@ -310,14 +310,14 @@ impl Place {
                 fetch.notify_one();
             }
             // This fetch must not consume a wakeup that another fetch could use.
-            inner.line.retain(|other| !Arc::ptr_eq(other, fetch));
-            if !inner.held_up.iter().any(|other| Arc::ptr_eq(other, fetch)) {
-                inner.held_up.push(fetch.clone());
+            inner.waiters.retain(|other| !Arc::ptr_eq(other, fetch));
+            if !inner.blocked.iter().any(|other| Arc::ptr_eq(other, fetch)) {
+                inner.blocked.push(fetch.clone());
             }
             return None;
         };
-        if !inner.line.iter().any(|other| Arc::ptr_eq(other, fetch)) {
-            inner.line.push_back(fetch.clone());
+        if !inner.waiters.iter().any(|other| Arc::ptr_eq(other, fetch)) {
+            inner.waiters.push_back(fetch.clone());
         }
         let end = self.queue.readable_end(settings);
         let offsets = records.offsets_to_read(wish, &settings.limits)?;
@@ -336,7 +336,7 @@ impl Queues {
         replica: &Arc<Partition>,
         acknowledgements: &Acknowledgements,
         settings: &Settings,
-    ) -> Result<Unwritten, Refusal> {
+    ) -> Result<PendingAcknowledgements, Refusal> {
         let key = session.key_of((replica.topic_id, replica.index));
         let queue = self.queues.lock().get(&key).cloned().ok_or_else(unknown_partition)?;
         let taken = queue.change(settings, |records| {
@@ -347,7 +347,7 @@ impl Queues {
         let version = taken.ok_or_else(unknown_partition)?.map_err(Self::refusal)?;
         self.metrics.count_acknowledged(acknowledgements);
         queue.wake_next(settings);
-        Ok(Unwritten { queue, version, deadline: Instant::now() + WRITE_PATIENCE })
+        Ok(PendingAcknowledgements { queue, version, deadline: Instant::now() + WRITE_TIMEOUT })
     }
 
     /// Converts an acknowledgement error to the error for the client.

@@ -22,7 +22,7 @@ pub struct Delivery {
 
 /// The remaining byte budget of a response.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct ByteBudget {
     pub(super) bytes: usize,
     /// Whether the response has no batch yet. The first batch may exceed the budget.
     pub(super) is_empty: bool,
@@ -49,7 +49,7 @@ pub(super) fn read_batches(
 pub(super) fn deliver(
     queue: &Queue,
     member_id: &Arc<str>,
-    (offsets, room): (Range<i64>, Room),
+    (offsets, room): (Range<i64>, ByteBudget),
     wish: &Wish,
     settings: &Settings,
 ) -> Result<Option<Delivery>, PartitionError> {
@@ -86,7 +86,7 @@ pub(super) fn deliver(
 fn read_offsets(
     replica: &Partition,
     offsets: &Range<i64>,
-    mut room: Room,
+    mut room: ByteBudget,
     reach: Reach,
 ) -> Result<(Vec<LogBatch>, Vec<Bytes>), PartitionError> {
     let (mut batches, mut pieces) = (Vec::new(), Vec::new());
@@ -108,7 +108,7 @@ fn read_offsets(
             let is_aborted = is_aborted(&batch.header, &mut aborted);
             batches.push(LogBatch { offsets: batch.header.base_offset..next, is_aborted });
             pieces.push(bytes.slice_ref(batch.bytes));
-            room = Room { bytes: room.bytes.saturating_sub(size), is_empty: false };
+            room = ByteBudget { bytes: room.bytes.saturating_sub(size), is_empty: false };
             total += size;
         }
         let (Some(first), true) = (batches.first(), next > before) else { break };

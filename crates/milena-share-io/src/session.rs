@@ -20,8 +20,8 @@ use uuid::Uuid;
 use super::{
     Delivery, Queues, Settings, led_replica,
     metrics::records_in,
-    queue::{Place, Queue},
-    read::{Room, deliver, fetch_from},
+    queue::{Queue, QueueHandle},
+    read::{ByteBudget, deliver, fetch_from},
 };
 
 /// The epoch of the request that opens a session.
@@ -29,7 +29,7 @@ pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of the request that closes it.
 pub const FINAL_EPOCH: i32 = -1;
 /// Maximum number of partitions in a session beyond the number that this broker hosts.
-const MAX_STRANGE_PARTITIONS: usize = 10_000;
+const MAX_UNHOSTED_PARTITIONS: usize = 10_000;
 
 /// Topic ID and partition index.
 pub type PartitionId = (Uuid, i32);
@@ -61,14 +61,14 @@ struct Entry {
     /// consumer still holds.
     is_fetched: bool,
     /// Whether the consumer has received a successful response for the partition.
-    is_told: bool,
+    is_reported: bool,
     /// Whether the last response had an error for the partition.
     has_failed: bool,
-    place: Option<Place>,
+    handle: Option<QueueHandle>,
 }
 
 /// The parameters of a share fetch.
-pub struct Asking<'a> {
+pub struct FetchParams<'a> {
     /// The number of records to acquire.
     pub wish: Wish,
     /// The fetch waits until this many bytes are available.
@@ -82,7 +82,7 @@ pub struct Asking<'a> {
 }
 
 /// The result of one attempt to serve a fetch.
-pub enum Look {
+pub enum FetchAttempt {
     /// The response is ready.
     Answer(Vec<(PartitionId, Outcome)>),
     /// The records read were aborted, deleted or acquired by another consumer. Try again, because more may
@@ -177,11 +177,11 @@ impl Queues {
             }
         }
         let settings = self.settings(&session.group_id);
-        for place in session.end(&settings).into_values().filter_map(|entry| entry.place) {
-            place
+        for handle in session.end(&settings).into_values().filter_map(|entry| entry.handle) {
+            handle
                 .queue
                 .change(&settings, |records| records.release_member(&session.member_id, &settings.limits));
-            place.queue.wake_next(&settings);
+            handle.queue.wake_next(&settings);
         }
     }
 }
@@ -213,24 +213,24 @@ impl Session {
         let mut most = None;
         for id in added {
             // Counting visits every replica, so it is done only for large sessions.
-            if entries.len() >= MAX_STRANGE_PARTITIONS
+            if entries.len() >= MAX_UNHOSTED_PARTITIONS
                 && entries.len()
-                    >= *most.get_or_insert_with(|| MAX_STRANGE_PARTITIONS + view.hosted.counts().0)
+                    >= *most.get_or_insert_with(|| MAX_UNHOSTED_PARTITIONS + view.hosted.counts().0)
             {
                 return Err(ResponseError::InvalidRequest);
             }
             let entry = entries.entry(id).or_default();
-            entry.is_told &= entry.is_fetched;
+            entry.is_reported &= entry.is_fetched;
             entry.is_fetched = true;
         }
         for id in forgotten {
             entries.entry(id).and_modify(|entry| entry.is_fetched = false);
         }
-        let has_records = |place: &Place| {
-            let inner = place.queue.inner.lock();
+        let has_records = |handle: &QueueHandle| {
+            let inner = handle.queue.inner.lock();
             inner.records.as_ref().is_some_and(|records| records.is_held_by(&self.member_id))
         };
-        entries.retain(|_, entry| entry.is_fetched || entry.place.as_ref().is_some_and(has_records));
+        entries.retain(|_, entry| entry.is_fetched || entry.handle.as_ref().is_some_and(has_records));
         Ok(())
     }
 
@@ -252,25 +252,25 @@ impl Session {
     }
 
     fn leave_lines_of(&self, state: &State, settings: &Settings) {
-        for place in state.entries.values().filter_map(|entry| entry.place.as_ref()) {
-            place.queue.leave_line(&self.wake, settings);
+        for handle in state.entries.values().filter_map(|entry| entry.handle.as_ref()) {
+            handle.queue.remove_waiter(&self.wake, settings);
         }
     }
 
     /// Acquires records from the session's partitions, if enough bytes are available or the wait time has
     /// passed.
-    pub fn look(&self, queues: &Arc<Queues>, view: &View, asking: &Asking<'_>) -> Look {
+    pub fn look(&self, queues: &Arc<Queues>, view: &View, params: &FetchParams<'_>) -> FetchAttempt {
         let settings = queues.settings(&self.group_id);
         let state = &mut *self.state.lock();
         let (mut found, mut ready) = (BTreeMap::<PartitionId, Outcome>::new(), Vec::new());
         // An error that the consumer has already seen does not justify responding before other partitions
         // have records.
-        let (mut is_urgent, mut can_wait) = (asking.is_late, false);
+        let (mut is_urgent, mut can_wait) = (params.is_late, false);
         for (id, entry) in state.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
-            match self.place(queues, view, (*id, &mut entry.place), asking) {
-                Ok(place) => {
+            match self.handle(queues, view, (*id, &mut entry.handle), params) {
+                Ok(handle) => {
                     can_wait = true;
-                    let offsets = place.offsets_to_read(&self.wake, &asking.wish, &settings);
+                    let offsets = handle.offsets_to_read(&self.wake, &params.wish, &settings);
                     ready.extend(offsets.map(|offsets| (*id, offsets)));
                 }
                 Err(refusal) => {
@@ -280,27 +280,27 @@ impl Session {
             }
         }
         is_urgent |= !can_wait;
-        let place_of = |id: &PartitionId| state.entries.get(id).and_then(|entry| entry.place.as_ref());
-        let mut places: Vec<_> =
-            ready.into_iter().filter_map(|(id, offsets)| Some((id, place_of(&id)?, offsets))).collect();
-        if !is_urgent && asking.min_bytes > 1 {
-            let bytes = |(_, place, offsets): &(_, &Place, Range<i64>)| {
-                waiting_bytes(&place.queue, offsets, asking, &settings)
+        let handle_of = |id: &PartitionId| state.entries.get(id).and_then(|entry| entry.handle.as_ref());
+        let mut handles: Vec<_> =
+            ready.into_iter().filter_map(|(id, offsets)| Some((id, handle_of(&id)?, offsets))).collect();
+        if !is_urgent && params.min_bytes > 1 {
+            let bytes = |(_, handle, offsets): &(_, &QueueHandle, Range<i64>)| {
+                waiting_bytes(&handle.queue, offsets, params, &settings)
             };
-            if places.iter().map(bytes).fold(0, usize::saturating_add) < asking.min_bytes {
-                return Look::Wait;
+            if handles.iter().map(bytes).fold(0, usize::saturating_add) < params.min_bytes {
+                return FetchAttempt::Wait;
             }
         }
-        let first = places.partition_point(|(id, ..)| Some(*id) <= state.last_served);
-        places.rotate_left(first);
-        let (mut wish, mut room) = (asking.wish, Room { bytes: asking.max_bytes, is_empty: true });
+        let first = handles.partition_point(|(id, ..)| Some(*id) <= state.last_served);
+        handles.rotate_left(first);
+        let (mut wish, mut room) = (params.wish, ByteBudget { bytes: params.max_bytes, is_empty: true });
         let (mut has_missed, mut last_served) = (false, state.last_served);
-        for (id, place, _) in places {
+        for (id, handle, _) in handles {
             if wish.max_records <= 0 || room.bytes == 0 {
                 break;
             }
-            let Some(offsets) = place.offsets_to_read(&self.wake, &wish, &settings) else { continue };
-            match deliver(&place.queue, &self.member_id, (offsets, room), &wish, &settings) {
+            let Some(offsets) = handle.offsets_to_read(&self.wake, &wish, &settings) else { continue };
+            match deliver(&handle.queue, &self.member_id, (offsets, room), &wish, &settings) {
                 Ok(None) => {}
                 Ok(Some(delivery)) if delivery.acquired.is_empty() => has_missed = true,
                 Ok(Some(delivery)) => {
@@ -308,7 +308,7 @@ impl Session {
                     queues.metrics.delivered.inc_by(count);
                     wish.max_records = wish.max_records.saturating_sub_unsigned(count);
                     let bytes: usize = delivery.batches.iter().map(|batch| batch.len()).sum();
-                    room = Room { bytes: room.bytes.saturating_sub(bytes), is_empty: false };
+                    room = ByteBudget { bytes: room.bytes.saturating_sub(bytes), is_empty: false };
                     found.insert(id, Ok(delivery));
                     last_served = Some(id);
                     is_urgent = true;
@@ -321,30 +321,30 @@ impl Session {
         }
         state.last_served = last_served;
         match (is_urgent, has_missed) {
-            (true, _) => Look::Answer(state.answer(found)),
-            (false, true) => Look::Again,
-            (false, false) => Look::Wait,
+            (true, _) => FetchAttempt::Answer(state.answer(found)),
+            (false, true) => FetchAttempt::Again,
+            (false, false) => FetchAttempt::Wait,
         }
     }
 
     /// Returns the session's handle to a partition's queue, and joins a new queue if necessary.
-    fn place<'a>(
+    fn handle<'a>(
         &self,
         queues: &Arc<Queues>,
         view: &View,
-        (id, place): (PartitionId, &'a mut Option<Place>),
-        asking: &Asking<'_>,
-    ) -> Result<&'a Place, Refusal> {
-        let ended = place.as_ref().and_then(|place| place.queue.why_ended());
+        (id, handle): (PartitionId, &'a mut Option<QueueHandle>),
+        params: &FetchParams<'_>,
+    ) -> Result<&'a QueueHandle, Refusal> {
+        let ended = handle.as_ref().and_then(|handle| handle.queue.why_ended());
         if ended.is_some() {
-            *place = None;
+            *handle = None;
         }
-        let replica = led_replica(view, id, asking.may_read)?;
+        let replica = led_replica(view, id, params.may_read)?;
         // After an offset reset, a new queue loads the new state. A queue fenced by a later leader would only
         // be fenced again.
         match ended {
             Some(why) if why.code != ResponseError::FencedStateEpoch => Err(why),
-            _ => Ok(place.get_or_insert_with(|| queues.join(self.key_of(id), replica))),
+            _ => Ok(handle.get_or_insert_with(|| queues.join(self.key_of(id), replica))),
         }
     }
 }
@@ -355,9 +355,9 @@ impl State {
     fn answer(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
         let mut answer = Vec::with_capacity(found.len());
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
-            let outcome = found.remove(id).or_else(|| (!entry.is_told).then(|| Ok(Delivery::default())));
+            let outcome = found.remove(id).or_else(|| (!entry.is_reported).then(|| Ok(Delivery::default())));
             entry.has_failed = matches!(outcome, Some(Err(_)));
-            entry.is_told = !entry.has_failed;
+            entry.is_reported = !entry.has_failed;
             answer.extend(outcome.map(|outcome| (*id, outcome)));
         }
         answer
@@ -366,7 +366,12 @@ impl State {
 
 /// Returns the bytes available to a fetch. Returns `usize::MAX` on an error, so that the fetch reads and
 /// reports it.
-fn waiting_bytes(queue: &Queue, offsets: &Range<i64>, asking: &Asking<'_>, settings: &Settings) -> usize {
+fn waiting_bytes(
+    queue: &Queue,
+    offsets: &Range<i64>,
+    params: &FetchParams<'_>,
+    settings: &Settings,
+) -> usize {
     let from = fetch_from(offsets.start, settings.reach);
-    queue.replica.available(from, asking.max_bytes).unwrap_or(usize::MAX)
+    queue.replica.available(from, params.max_bytes).unwrap_or(usize::MAX)
 }

@@ -28,7 +28,7 @@ const EMPTY_LOG_LINGER: Duration = Duration::from_secs(300);
 /// Serves a queue until no session is left, another broker leads, or the group is reset.
 pub(super) async fn run(queues: Arc<Queues>, queue: Arc<Queue>) {
     let why = tokio::select! {
-        why = keep_state(&queues, &queue) => why,
+        why = persist_state(&queues, &queue) => why,
         () = follow_log(&queues, &queue) => not_leader(),
         () = expire_locks(&queues, &queue) => not_leader(),
         () = dead_letters::write_all(&queues, &queue) => not_leader(),
@@ -52,7 +52,7 @@ async fn until_stop(queues: &Queues) {
 
 /// Loads the state and persists its changes. One write is in flight at a time, and it covers all changes
 /// since the last.
-async fn keep_state(queues: &Queues, queue: &Queue) -> Refusal {
+async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
     if let Err(why) = load(queues, queue).await {
         return why;
     }

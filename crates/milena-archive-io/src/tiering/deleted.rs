@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use uuid::Uuid;
 
-use crate::{RETRY_DELAYS, Storage, has_turn};
+use crate::{RETRY_DELAYS, Storage, runs_cluster_tasks};
 
 /// Interval between checks for deleted topics.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before a deleted topic is checked again, by which time any upload in progress has ended.
-const SECOND_LOOK: Duration = Duration::from_secs(120);
+const RECHECK_DELAY: Duration = Duration::from_secs(120);
 
 /// The progress of a topic's deletion from the bucket.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
         // Keep unfinished entries, because the control plane may drop a deletion record while the bucket is
         // unavailable.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
-        if !has_turn(node) {
+        if !runs_cluster_tasks(node) {
             continue;
         }
         for id in image.deleted.iter() {
@@ -93,7 +93,7 @@ async fn record_due(
             storage.has_deleted_topics.store(true, Ordering::Release);
         }
         *progress = match progress {
-            Progress::Due => Progress::AgainAt(now + SECOND_LOOK),
+            Progress::Due => Progress::AgainAt(now + RECHECK_DELAY),
             _ => Progress::Done,
         };
     }

@@ -87,7 +87,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         block_in_place(|| {
             follow_view(node, storage, &mut all);
             for watched in all.values_mut().filter(|_| is_tick) {
-                watched.look(&config, checks_retention);
+                watched.maintain(&config, checks_retention);
             }
         });
         if checks_retention {
@@ -156,7 +156,7 @@ impl Watched {
     }
 
     /// Maintains the local log, and wakes the keeper if it has work.
-    fn look(&mut self, broker: &BrokerConfig, checks_retention: bool) {
+    fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
             self.archived.wake_keeper();
@@ -177,8 +177,9 @@ impl Watched {
         let truncations = reader.truncations();
         if self.producers.as_ref().is_none_or(|(seen, _)| *seen != truncations) {
             let lacking = replica.with_log(|log| log.lacks_producers_before()).flatten();
-            let learn =
-                |offset| Task(tokio::spawn(learn_producers(replica.clone(), self.archived.clone(), offset)));
+            let learn = |offset| {
+                Task(tokio::spawn(load_earlier_producers(replica.clone(), self.archived.clone(), offset)))
+            };
             self.producers = Some((truncations, lacking.map(learn)));
         }
     }
@@ -243,8 +244,12 @@ async fn keep(node: Arc<Node>, replica: Arc<Partition>, archived: Arc<ArchivedLo
                     (TierError::Bucket(_), _) | (_, true) => {
                         debug!(partition, %error, "tiering failed; retrying")
                     }
-                    (TierError::Fenced(_), _) => info!(partition, %error, "tiering is fenced by a newer leader"),
-                    _ => warn!(partition, %error, "tiering failed; segments stay on disk until a retry succeeds"),
+                    (TierError::Fenced(_), _) => {
+                        info!(partition, %error, "tiering is fenced by a newer leader")
+                    }
+                    _ => {
+                        warn!(partition, %error, "tiering failed; segments stay on disk until a retry succeeds")
+                    }
                 }
                 sleep(waits.next().unwrap_or_default()).await;
             }
@@ -277,7 +282,7 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
 
 /// Loads the state of the producers that wrote before `offset` into the log. Appends do not wait for this,
 /// and treat those producers as new meanwhile.
-async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
+async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.read_producers_before(offset).await {
             Ok(None) if replica.may_have_remote_records() => {}
@@ -288,7 +293,9 @@ async fn learn_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, of
                 });
                 return;
             }
-            Err(error) => debug!(partition = %replica.name(), %error, "failed to read producer state from the bucket; retrying"),
+            Err(error) => {
+                debug!(partition = %replica.name(), %error, "failed to read producer state from the bucket; retrying")
+            }
         }
         sleep(wait).await;
     }

@@ -96,8 +96,16 @@ pub fn metrics_text(node: &Node) -> String {
             status.lag_bytes,
         ),
         ("remote_copy_lag_segments", "Sealed segments that are not in the bucket yet", status.lag_segments),
-        ("remote_copy_lag_seconds", "Time for which the oldest segment has been due for upload", status.lag_seconds),
-        ("remote_delete_lag_segments", "Objects in the bucket that are scheduled for deletion", status.retired),
+        (
+            "remote_copy_lag_seconds",
+            "Time for which the oldest segment has been due for upload",
+            status.lag_seconds,
+        ),
+        (
+            "remote_delete_lag_segments",
+            "Objects in the bucket that are scheduled for deletion",
+            status.retired,
+        ),
         ("remote_log_size_bytes", "Bytes in the bucket of partitions led here", status.bytes),
         (
             "remote_origin_bytes",

@@ -29,16 +29,16 @@ use super::{
     connection_string::Connection,
     emulator::Emulator,
     http::Http,
-    store::{Answer, Condition, Page, Part, Store},
+    store::{Condition, Page, Part, Store, StoreFuture},
 };
 
 /// The file in the credentials directory with the CA certificates that verify the server.
-const AUTHORITIES: &str = "ca.crt";
+const CA_FILE: &str = "ca.crt";
 /// Maximum length of a server response quoted in an error, in characters.
-pub(super) const SHOWN: usize = 400;
+pub(super) const MAX_QUOTED_CHARS: usize = 400;
 const NO_ENDPOINT: &str = "the endpoint must be a server URL, such as https://minio.example.com:9000";
 /// Response fragments that mark a permanent failure whatever the status code, each with advice for the user.
-const LASTING: [(&str, &str); 17] = [
+const PERMANENT_ERRORS: [(&str, &str); 17] = [
     ("certificate expired", "the server's certificate has expired"),
     (
         "certificate not valid for name",
@@ -93,7 +93,7 @@ pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Sto
     if location.scheme() == Scheme::Google
         && let Some(endpoint) = find_emulator(options, &variables).map_err(failed)?
     {
-        let http = Http::new(variables.get(AUTHORITIES).map(String::as_str)).map_err(failed)?;
+        let http = Http::new(variables.get(CA_FILE).map(String::as_str)).map_err(failed)?;
         return Ok(Arc::new(Emulator { http, endpoint, bucket: location.root().to_owned() }));
     }
     let client = Mutex::new((build(location, options, &variables).map_err(failed)?, variables));
@@ -118,11 +118,11 @@ fn find_emulator(options: &Options, variables: &Variables) -> Result<Option<Stri
 }
 
 impl Cloud {
-    fn ask<'a, T, F>(
+    fn request<'a, T, F>(
         &'a self,
         key: &'a str,
         request: impl FnOnce(Arc<dyn Client>, Path) -> F + Send + 'a,
-    ) -> Answer<'a, T>
+    ) -> StoreFuture<'a, T>
     where
         F: Future<Output = object_store::Result<T>> + Send,
     {
@@ -134,7 +134,7 @@ impl Cloud {
                     self.needs_checksums.store(true, Relaxed);
                     self.update_client();
                 }
-                match explain(&error) {
+                match classify_error(&error) {
                     BucketError::Denied(why) if self.update_client() => BucketError::Unavailable(why),
                     error => error,
                 }
@@ -178,11 +178,11 @@ fn read_variables(location: &Location, options: &Options) -> Result<Variables, S
             }
         }
     }
-    let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(AUTHORITIES));
+    let bundle = all.get("aws_ca_bundle").filter(|path| !path.is_empty() && !all.contains_key(CA_FILE));
     if let Some(path) = bundle.filter(|_| location.scheme() == Scheme::S3) {
         let pem = fs::read_to_string(path)
             .map_err(|error| format!("cannot read AWS_CA_BUNDLE, {path}: {error}"))?;
-        all.insert(AUTHORITIES.to_owned(), pem);
+        all.insert(CA_FILE.to_owned(), pem);
     }
     Ok(all)
 }
@@ -221,7 +221,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             "the region, the access key or the session token contains a space or a line break".to_owned()
         );
     }
-    let http = Http::new(variables.get(AUTHORITIES).map(String::as_str))?;
+    let http = Http::new(variables.get(CA_FILE).map(String::as_str))?;
     // `Requests` does the retrying, so that all retries share one rate limit.
     let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let name = location.root();
@@ -326,7 +326,7 @@ fn asks_for_checksum(error: &Error) -> bool {
     response.contains("content-md5") || response.contains("missingcontentmd5")
 }
 
-fn explain(error: &Error) -> BucketError {
+fn classify_error(error: &Error) -> BucketError {
     let whole = error.to_string();
     // Drop the text before the dash. It has the request and its duration, which would make every message
     // unique.
@@ -340,8 +340,8 @@ fn explain(error: &Error) -> BucketError {
         }
         _ => answer.clone(),
     };
-    let shown: String = shown.chars().take(SHOWN).collect();
-    if let Some((_, advice)) = LASTING.iter().find(|(code, _)| answer.contains(code)) {
+    let shown: String = shown.chars().take(MAX_QUOTED_CHARS).collect();
+    if let Some((_, advice)) = PERMANENT_ERRORS.iter().find(|(code, _)| answer.contains(code)) {
         return BucketError::Denied(format!("{advice} ({shown})"));
     }
     match error {
@@ -368,16 +368,16 @@ fn payload(pieces: &[Bytes]) -> PutPayload {
 }
 
 impl Store for Cloud {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
-        self.ask(key, |client, path| async move {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
+        self.request(key, |client, path| async move {
             let got = client.get_opts(&path, GetOptions::default()).await?;
             let version = Version { e_tag: got.meta.e_tag.clone(), generation: got.meta.version.clone() };
             Ok((got.bytes().await?, version))
         })
     }
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
-        self.ask(key, |client, path| async move {
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        self.request(key, |client, path| async move {
             let got = client.get_opts(&path, GetOptions::new().with_range(Some(range))).await?;
             let mut bytes = crate::buffers::take(got.range.end.saturating_sub(got.range.start));
             let mut pieces = got.into_stream();
@@ -388,7 +388,12 @@ impl Store for Cloud {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version> {
         let mode = match condition {
             Condition::Always => PutMode::Overwrite,
             Condition::Absent => PutMode::Create,
@@ -396,40 +401,43 @@ impl Store for Cloud {
                 PutMode::Update(UpdateVersion { e_tag: was.e_tag.clone(), version: was.generation.clone() })
             }
         };
-        self.ask(key, move |client, path| async move {
+        self.request(key, move |client, path| async move {
             let put = client.put_opts(&path, payload(pieces), mode.into()).await?;
             Ok(Version { e_tag: put.e_tag, generation: put.version })
         })
     }
 
-    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
-        self.ask(key, |client, path| async move { client.create_multipart(&path).await })
+    fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String> {
+        self.request(key, |client, path| async move { client.create_multipart(&path).await })
     }
 
-    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> Answer<'a, String> {
-        self.ask(key, move |client, path| async move {
+    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> StoreFuture<'a, String> {
+        self.request(key, move |client, path| async move {
             Ok(client.put_part(&path, &id.to_owned(), index, payload(pieces)).await?.content_id)
         })
     }
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> StoreFuture<'a, ()> {
         let parts = parts.iter().map(|part| PartId { content_id: part.clone() }).collect();
-        self.ask(key, move |client, path| async move {
+        self.request(key, move |client, path| async move {
             client.complete_multipart(&path, &id.to_owned(), parts).await.map(drop)
         })
     }
 
-    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()> {
-        self.ask(key, move |client, path| async move { client.abort_multipart(&path, &id.to_owned()).await })
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
+        self.request(
+            key,
+            move |client, path| async move { client.abort_multipart(&path, &id.to_owned()).await },
+        )
     }
 
-    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> StoreFuture<'a, Page> {
         let options = PaginatedListOptions {
             delimiter: (!deep).then(|| "/".into()),
             page_token: page.map(str::to_owned),
             ..PaginatedListOptions::default()
         };
-        self.ask(start, move |client, _| async move {
+        self.request(start, move |client, _| async move {
             let listed =
                 client.list_paginated(Some(start).filter(|start| !start.is_empty()), options).await?;
             let entries = listed.result.objects.into_iter().map(|object| Entry {
@@ -446,8 +454,8 @@ impl Store for Cloud {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
-        self.ask(key, |client, path| async move { client.delete(&path).await })
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
+        self.request(key, |client, path| async move { client.delete(&path).await })
     }
 }
 

@@ -24,10 +24,11 @@ impl Connection {
         let mut all = BTreeMap::new();
         for pair in text.split(';').map(str::trim).filter(|pair| !pair.is_empty()) {
             let pair = pair.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
-            let (name, value) =
-                pair.filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic())).ok_or_else(
-                    || wrong("must be a list such as AccountName=…;AccountKey=…, without spaces in its values"),
-                )?;
+            let (name, value) = pair
+                .filter(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic()))
+                .ok_or_else(|| {
+                wrong("must be a list such as AccountName=…;AccountKey=…, without spaces in its values")
+            })?;
             all.insert(name.to_ascii_lowercase(), value);
         }
         let get = |name: &str| all.get(name).copied().filter(|value| !value.is_empty());

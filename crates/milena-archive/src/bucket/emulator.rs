@@ -16,10 +16,10 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
     BucketError, Entry, Version,
-    cloud::{NOT_IMPLEMENTED, SHOWN},
+    cloud::{MAX_QUOTED_CHARS, NOT_IMPLEMENTED},
     http::Http,
     size_of_pieces,
-    store::{Answer, Condition, Page, Part, Store},
+    store::{Condition, Page, Part, Store, StoreFuture},
     upload::PART,
 };
 
@@ -71,7 +71,7 @@ impl Emulator {
         let (head, body) = self.http.call(request).await.map_err(unavailable)?.into_parts();
         let body = body.bytes().await.map_err(unavailable)?;
         let shown = || {
-            let text: String = String::from_utf8_lossy(&body).trim().chars().take(SHOWN).collect();
+            let text: String = String::from_utf8_lossy(&body).trim().chars().take(MAX_QUOTED_CHARS).collect();
             format!("{}: {text}", head.status)
         };
         match head.status {
@@ -104,7 +104,7 @@ impl Emulator {
 }
 
 impl Store for Emulator {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         Box::pin(async move {
             let (headers, body) = self.download(key, None).await?;
             let generation = headers.get("x-goog-generation").and_then(|value| value.to_str().ok());
@@ -112,7 +112,7 @@ impl Store for Emulator {
         })
     }
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
         Box::pin(async move {
             let (headers, body) = self.download(key, Some(range)).await?;
@@ -121,7 +121,12 @@ impl Store for Emulator {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version> {
         let generation = match condition {
             Condition::Always => None,
             Condition::Absent => Some("0"),
@@ -131,15 +136,15 @@ impl Store for Emulator {
             generation.map(|one| format!("&ifGenerationMatch={}", escape(one))).unwrap_or_default();
         let path = ("/upload", format!("?uploadType=media&name={}{condition}", escape(key)));
         Box::pin(async move {
-            let (_, body) = self.send(Method::POST, path, None, pieces).await.map_err(of_bucket)?;
+            let (_, body) = self.send(Method::POST, path, None, pieces).await.map_err(map_missing_bucket)?;
             version(&read::<Object>(&body)?.generation)
         })
     }
 
-    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
+    fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String> {
         let path = ("/upload", format!("?uploadType=resumable&name={}", escape(key)));
         Box::pin(async move {
-            let (headers, _) = self.send(Method::POST, path, None, &[]).await.map_err(of_bucket)?;
+            let (headers, _) = self.send(Method::POST, path, None, &[]).await.map_err(map_missing_bucket)?;
             // Use only the ID, because the URL's host may resolve only inside the emulator's container.
             let url = headers.get(LOCATION).and_then(|url| url.to_str().ok()).unwrap_or_default();
             let id = url.split(['?', '&']).find_map(|pair| pair.strip_prefix("upload_id="));
@@ -148,7 +153,7 @@ impl Store for Emulator {
     }
 
     /// Uploads a part, and returns its end position as the part ID.
-    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> StoreFuture<'a, String> {
         let start = index as u64 * PART as u64;
         let end = start + size_of_pieces(pieces);
         Box::pin(async move {
@@ -157,7 +162,7 @@ impl Store for Emulator {
         })
     }
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> StoreFuture<'a, ()> {
         let size = parts.last().map_or("0", String::as_str);
         Box::pin(async move {
             let made: Object = read(&self.continue_upload(id, format!("bytes */{size}"), &[]).await?)?;
@@ -170,7 +175,7 @@ impl Store for Emulator {
         })
     }
 
-    fn abort_upload<'a>(&'a self, _: &'a str, id: &'a str) -> Answer<'a, ()> {
+    fn abort_upload<'a>(&'a self, _: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
         let path = ("/upload", format!("?uploadType=resumable&upload_id={id}"));
         Box::pin(async move {
             match self.send(Method::DELETE, path, None, &[]).await {
@@ -181,12 +186,13 @@ impl Store for Emulator {
         })
     }
 
-    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> StoreFuture<'a, Page> {
         let delimiter = if deep { "" } else { "&delimiter=%2F" };
         let page = page.map(|page| format!("&pageToken={}", escape(page))).unwrap_or_default();
         let path = ("", format!("?prefix={}{delimiter}{page}", escape(start)));
         Box::pin(async move {
-            let listed: Objects = read(&self.send(Method::GET, path, None, &[]).await.map_err(of_bucket)?.1)?;
+            let listed: Objects =
+                read(&self.send(Method::GET, path, None, &[]).await.map_err(map_missing_bucket)?.1)?;
             let entries = listed.items.into_iter().flatten().map(|object| {
                 let modified: jiff::Timestamp = object.updated.parse().map_err(unavailable)?;
                 let size = object.size.parse::<u64>().map_err(unavailable)?;
@@ -201,7 +207,7 @@ impl Store for Emulator {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
         let path = ("", format!("/{}", escape(key)));
         Box::pin(async move { self.send(Method::DELETE, path, None, &[]).await.map(drop) })
     }
@@ -212,7 +218,7 @@ fn unavailable(why: impl ToString) -> BucketError {
 }
 
 /// Maps a 404 for a write or a list, which means that the bucket does not exist.
-fn of_bucket(error: BucketError) -> BucketError {
+fn map_missing_bucket(error: BucketError) -> BucketError {
     match error {
         BucketError::NotFound => BucketError::Denied("there is no such bucket: create it".to_owned()),
         error => error,

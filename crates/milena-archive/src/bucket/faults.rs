@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use super::{
     BucketError, Version,
     memory::Memory,
-    store::{Answer, Condition, Page, Part, Store},
+    store::{Condition, Page, Part, Store, StoreFuture},
 };
 
 /// Controls the faults of a bucket from [`super::Bucket::faulty`].
@@ -48,7 +48,7 @@ impl Faults {
         self.0.lock().hangs = hangs;
     }
 
-    fn inflict<'a, T: Send + 'a>(&self, request: impl FnOnce() -> Answer<'a, T>) -> Answer<'a, T> {
+    fn inflict<'a, T: Send + 'a>(&self, request: impl FnOnce() -> StoreFuture<'a, T>) -> StoreFuture<'a, T> {
         let mut plan = self.0.lock();
         if plan.hangs {
             return Box::pin(std::future::pending());
@@ -70,39 +70,44 @@ pub(super) struct Faulty {
 }
 
 impl Store for Faulty {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         self.faults.inflict(|| self.store.get(key))
     }
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         self.faults.inflict(|| self.store.get_range(key, range))
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version> {
         self.faults.inflict(|| self.store.put(key, pieces, condition))
     }
 
-    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
+    fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String> {
         self.faults.inflict(|| self.store.begin_upload(key))
     }
 
-    fn put_part<'a>(&'a self, part: Part<'a>) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, part: Part<'a>) -> StoreFuture<'a, String> {
         self.faults.inflict(|| self.store.put_part(part))
     }
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()> {
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> StoreFuture<'a, ()> {
         self.faults.inflict(|| self.store.finish_upload(key, id, parts))
     }
 
-    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()> {
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
         self.faults.inflict(|| self.store.abort_upload(key, id))
     }
 
-    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page> {
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> StoreFuture<'a, Page> {
         self.faults.inflict(|| self.store.list(start, deep, page))
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
         self.faults.inflict(|| self.store.delete(key))
     }
 }

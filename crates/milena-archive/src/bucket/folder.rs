@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     BucketError, Entry, Version, millis,
-    store::{Answer, Condition, Page, Part, Store},
+    store::{Condition, Page, Part, Store, StoreFuture},
     upload::PART,
 };
 
@@ -33,11 +33,11 @@ impl Folder {
     }
 
     /// Runs `work` on a blocking thread, with the root directory and the key's path.
-    fn aside<T: Send + 'static>(
+    fn run_blocking<T: Send + 'static>(
         &self,
         key: &str,
         work: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
-    ) -> Answer<'static, T> {
+    ) -> StoreFuture<'static, T> {
         // Names can come from manifests, which are untrusted input.
         if key.starts_with('/') || key.split('/').any(|part| part == "..") {
             return Box::pin(std::future::ready(Err(BucketError::Denied(format!(
@@ -46,17 +46,19 @@ impl Folder {
         }
         let (root, path) = (self.0.clone(), self.0.join(key));
         Box::pin(async move {
-            let work = move || work(&root, &path).map_err(|error| explain(&root, &path, &error));
+            let work = move || work(&root, &path).map_err(|error| classify_error(&root, &path, &error));
             let done = tokio::task::spawn_blocking(work).await;
             done.unwrap_or_else(|error| Err(BucketError::Unavailable(error.to_string())))
         })
     }
 }
 
-fn explain(root: &Path, path: &Path, error: &io::Error) -> BucketError {
+fn classify_error(root: &Path, path: &Path, error: &io::Error) -> BucketError {
     match error.kind() {
         // An unmounted volume must not look like an empty bucket.
-        _ if !root.is_dir() => BucketError::Unavailable(format!("directory {} does not exist", root.display())),
+        _ if !root.is_dir() => {
+            BucketError::Unavailable(format!("directory {} does not exist", root.display()))
+        }
         io::ErrorKind::NotFound => BucketError::NotFound,
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             BucketError::Denied(format!("{}: {error}", path.display()))
@@ -153,16 +155,16 @@ fn remove_abandoned(folder: &Path) {
 }
 
 impl Store for Folder {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
-        self.aside(key, |_, path| {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
+        self.run_blocking(key, |_, path| {
             let bytes = fs::read(path)?;
             let version = version_of(&bytes);
             Ok((bytes.into(), version))
         })
     }
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
-        self.aside(key, move |_, path| {
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        self.run_blocking(key, move |_, path| {
             let mut file = File::open(path)?;
             let size = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
             let mut bytes = crate::buffers::take(size);
@@ -172,14 +174,19 @@ impl Store for Folder {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version> {
         let wanted = match condition {
             Condition::Always => None,
             Condition::Absent => Some(None),
             Condition::Is(version) => Some(Some(version.clone())),
         };
         let pieces = pieces.to_vec();
-        let written = self.aside(key, move |root, path| {
+        let written = self.run_blocking(key, move |root, path| {
             let file = unfinished(path, &begin(root, path)?);
             let allows = || match &wanted {
                 None => Ok(true),
@@ -198,41 +205,43 @@ impl Store for Folder {
         Box::pin(async { written.await?.ok_or(BucketError::LostRace) })
     }
 
-    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String> {
-        self.aside(key, |root, path| {
+    fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String> {
+        self.run_blocking(key, |root, path| {
             remove_abandoned(path.parent().unwrap_or(root));
             begin(root, path)
         })
     }
 
-    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { key, id, index, pieces }: Part<'a>) -> StoreFuture<'a, String> {
         let (id, pieces, position) = (id.to_owned(), pieces.to_vec(), index as u64 * PART as u64);
-        self.aside(key, move |_, path| {
+        self.run_blocking(key, move |_, path| {
             write_at(&unfinished(path, &id), position, &pieces).map(|()| String::new())
         })
     }
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, _: &'a [String]) -> Answer<'a, ()> {
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, _: &'a [String]) -> StoreFuture<'a, ()> {
         let id = id.to_owned();
-        self.aside(key, move |root, path| publish(root, &unfinished(path, &id), path, || Ok(true)).map(drop))
+        self.run_blocking(key, move |root, path| {
+            publish(root, &unfinished(path, &id), path, || Ok(true)).map(drop)
+        })
     }
 
-    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()> {
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
         let id = id.to_owned();
-        self.aside(key, move |_, path| fs::remove_file(unfinished(path, &id)))
+        self.run_blocking(key, move |_, path| fs::remove_file(unfinished(path, &id)))
     }
 
-    fn list<'a>(&'a self, start: &'a str, deep: bool, _: Option<&'a str>) -> Answer<'a, Page> {
+    fn list<'a>(&'a self, start: &'a str, deep: bool, _: Option<&'a str>) -> StoreFuture<'a, Page> {
         let owned = start.to_owned();
-        self.aside(start, move |root, folder| {
+        self.run_blocking(start, move |root, folder| {
             fs::metadata(root)?;
             let mut page = Page::default();
             walk(folder, &owned, deep, &mut page).map(|()| page)
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
-        self.aside(key, |root, path| {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
+        self.run_blocking(key, |root, path| {
             remove_abandoned(path.parent().unwrap_or(root));
             let _lock = lock(root)?;
             fs::remove_file(path)?;

@@ -84,7 +84,7 @@ impl Counters {
 
 /// An ongoing failure: a request failed after all retries, and no request of its kind has succeeded since.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct BucketFailure {
     /// The time of the first failure.
     pub since: SystemTime,
     /// The most recent error.
@@ -93,7 +93,7 @@ pub struct Trouble {
 
 /// The ongoing failures by kind of request, because a bucket policy may allow reads and deny writes.
 #[derive(Default)]
-pub(super) struct Health(Mutex<[Option<Trouble>; 4]>);
+pub(super) struct Health(Mutex<[Option<BucketFailure>; 4]>);
 
 impl Health {
     pub(super) fn note(&self, kind: Request, failure: Option<&BucketError>) {
@@ -107,10 +107,10 @@ impl Health {
         }
         let Some(trouble) = all.get_mut(kind as usize) else { return };
         let since = trouble.as_ref().map_or_else(SystemTime::now, |trouble| trouble.since);
-        *trouble = failure.map(|error| Trouble { since, error: error.clone() });
+        *trouble = failure.map(|error| BucketFailure { since, error: error.clone() });
     }
 
-    pub(super) fn trouble(&self) -> Option<Trouble> {
+    pub(super) fn trouble(&self) -> Option<BucketFailure> {
         self.0.lock().iter().flatten().min_by_key(|trouble| trouble.since).cloned()
     }
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::{
     BucketError, Entry, Version, millis,
-    store::{Answer, Condition, Page, Part, Store},
+    store::{Condition, Page, Part, Store, StoreFuture},
 };
 
 #[derive(Default)]
@@ -46,20 +46,20 @@ impl Memory {
     fn with<'a, T: Send + 'a>(
         &self,
         act: impl FnOnce(&mut State) -> Result<T, BucketError>,
-    ) -> Answer<'a, T> {
+    ) -> StoreFuture<'a, T> {
         Box::pin(ready(act(&mut self.0.lock())))
     }
 }
 
 impl Store for Memory {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)> {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         self.with(|state| {
             let object = state.objects.get(key).ok_or(BucketError::NotFound)?;
             Ok((object.bytes.clone(), object.version.clone()))
         })
     }
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes> {
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         self.with(|state| {
             let bytes = &state.objects.get(key).ok_or(BucketError::NotFound)?.bytes;
             let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
@@ -67,14 +67,19 @@ impl Store for Memory {
         })
     }
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version> {
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version> {
         self.with(|state| {
             condition.check(state.objects.get(key).map(|object| &object.version))?;
             Ok(state.insert(key, pieces.concat()))
         })
     }
 
-    fn begin_upload<'a>(&'a self, _: &'a str) -> Answer<'a, String> {
+    fn begin_upload<'a>(&'a self, _: &'a str) -> StoreFuture<'a, String> {
         self.with(|state| {
             let id = state.next_id();
             state.uploads.insert(id.clone(), BTreeMap::new());
@@ -82,14 +87,14 @@ impl Store for Memory {
         })
     }
 
-    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> Answer<'a, String> {
+    fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> StoreFuture<'a, String> {
         self.with(|state| {
             state.uploads.get_mut(id).ok_or(BucketError::NotFound)?.insert(index, pieces.concat());
             Ok(index.to_string())
         })
     }
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, _: &'a [String]) -> Answer<'a, ()> {
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, _: &'a [String]) -> StoreFuture<'a, ()> {
         self.with(|state| {
             let parts = state.uploads.remove(id).ok_or(BucketError::NotFound)?;
             state.insert(key, parts.into_values().collect::<Vec<_>>().concat());
@@ -97,11 +102,11 @@ impl Store for Memory {
         })
     }
 
-    fn abort_upload<'a>(&'a self, _: &'a str, id: &'a str) -> Answer<'a, ()> {
+    fn abort_upload<'a>(&'a self, _: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
         self.with(|state| state.uploads.remove(id).map(drop).ok_or(BucketError::NotFound))
     }
 
-    fn list<'a>(&'a self, start: &'a str, deep: bool, _: Option<&'a str>) -> Answer<'a, Page> {
+    fn list<'a>(&'a self, start: &'a str, deep: bool, _: Option<&'a str>) -> StoreFuture<'a, Page> {
         self.with(|state| {
             let mut page = Page::default();
             for (key, object) in &state.objects {
@@ -119,7 +124,7 @@ impl Store for Memory {
         })
     }
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()> {
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
         self.with(|state| state.objects.remove(key).map(drop).ok_or(BucketError::NotFound))
     }
 }

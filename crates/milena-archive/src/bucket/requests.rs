@@ -9,22 +9,22 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{BucketError, Counters, Request, health::Health, store::Answer};
+use super::{BucketError, Counters, Request, health::Health, store::StoreFuture};
 
-/// Base timeout of an attempt. The time to transfer its bytes at [`SLOWEST`] is added.
-const DEADLINE: Duration = Duration::from_secs(15);
+/// Base timeout of an attempt. The time to transfer its bytes at [`MIN_BYTES_PER_SECOND`] is added.
+const BASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The lowest acceptable transfer rate, in bytes per second.
-const SLOWEST: u64 = 256 * 1024;
+const MIN_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// The delays before retries. Each is randomly shortened by up to half.
-const PAUSES: [Duration; 3] =
+const RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1600)];
 /// Minimum interval between any two retries, so that retries do not overload a bucket that is throttling.
-const BETWEEN_REPEATS: Duration = Duration::from_millis(50);
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time that a retry waits for its slot. Beyond it, the request fails.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+const MAX_RETRY_WAIT: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent reads, and separately of other requests, so that hanging uploads do not block
 /// consumers.
-const AT_A_TIME: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// The state that all bucket requests of a process share.
 pub(super) struct Requests {
@@ -32,7 +32,7 @@ pub(super) struct Requests {
     pub health: Health,
     reads: Semaphore,
     others: Semaphore,
-    last_repeat: Mutex<Option<Instant>>,
+    last_retry: Mutex<Option<Instant>>,
 }
 
 impl Default for Requests {
@@ -40,9 +40,9 @@ impl Default for Requests {
         Requests {
             counters: Counters::default(),
             health: Health::default(),
-            reads: Semaphore::new(AT_A_TIME),
-            others: Semaphore::new(AT_A_TIME),
-            last_repeat: Mutex::default(),
+            reads: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            others: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            last_retry: Mutex::default(),
         }
     }
 }
@@ -53,11 +53,11 @@ impl Requests {
         &self,
         kind: Request,
         size: u64,
-        attempt: &(dyn Fn() -> Answer<'a, T> + Sync),
+        attempt: &(dyn Fn() -> StoreFuture<'a, T> + Sync),
     ) -> Result<T, BucketError> {
-        let deadline = DEADLINE.saturating_add(Duration::from_secs(size / SLOWEST));
+        let deadline = BASE_TIMEOUT.saturating_add(Duration::from_secs(size / MIN_BYTES_PER_SECOND));
         let places = if kind == Request::Get { &self.reads } else { &self.others };
-        let mut pauses = PAUSES.into_iter();
+        let mut pauses = RETRY_DELAYS.into_iter();
         loop {
             let in_turn = async {
                 let _place = places.acquire().await;
@@ -71,26 +71,22 @@ impl Requests {
             let failure = outcome.as_ref().err().filter(is_failure);
             self.counters.count_request(kind, failure.is_some());
             let may_pass = failure.filter(|error| matches!(error, BucketError::Unavailable(_)));
-            let Some(turn) = may_pass.and_then(|_| self.take_turn(pauses.next()?)) else {
+            let Some(turn) = may_pass.and_then(|_| self.schedule_retry(pauses.next()?)) else {
                 self.health.note(kind, failure);
                 return outcome;
             };
-            debug!(
-                            ?kind,
-                            error = failure.map(tracing::field::display),
-                            "bucket request failed; retrying"
-                        );
+            debug!(?kind, error = failure.map(tracing::field::display), "bucket request failed; retrying");
             drop(outcome);
             sleep_until(turn).await;
         }
     }
 
     /// Returns when a retry may be sent, or `None` if too many retries are already waiting.
-    fn take_turn(&self, pause: Duration) -> Option<Instant> {
+    fn schedule_retry(&self, pause: Duration) -> Option<Instant> {
         let now = Instant::now();
-        let mut last = self.last_repeat.lock();
-        let free = last.map_or(now, |last| now.max(last + BETWEEN_REPEATS));
-        if free > now + LONGEST_WAIT {
+        let mut last = self.last_retry.lock();
+        let free = last.map_or(now, |last| now.max(last + MIN_RETRY_INTERVAL));
+        if free > now + MAX_RETRY_WAIT {
             return None;
         }
         *last = Some(free);

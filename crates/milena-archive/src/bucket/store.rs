@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use super::{BucketError, Entry, Version};
 
 /// The outcome of one request.
-pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, BucketError>>;
+pub(super) type StoreFuture<'a, T> = BoxFuture<'a, Result<T, BucketError>>;
 
 /// The precondition of a write.
 #[derive(Clone, Copy)]
@@ -51,25 +51,30 @@ pub(super) struct Page {
 }
 
 pub(super) trait Store: Send + Sync {
-    fn get<'a>(&'a self, key: &'a str) -> Answer<'a, (Bytes, Version)>;
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)>;
 
-    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> Answer<'a, Bytes>;
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
 
-    fn put<'a>(&'a self, key: &'a str, pieces: &'a [Bytes], condition: Condition<'a>) -> Answer<'a, Version>;
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        pieces: &'a [Bytes],
+        condition: Condition<'a>,
+    ) -> StoreFuture<'a, Version>;
 
     /// Starts a multipart upload and returns its ID.
-    fn begin_upload<'a>(&'a self, key: &'a str) -> Answer<'a, String>;
+    fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String>;
 
     /// Uploads a part and returns its ID. All parts except the last have the same size.
-    fn put_part<'a>(&'a self, part: Part<'a>) -> Answer<'a, String>;
+    fn put_part<'a>(&'a self, part: Part<'a>) -> StoreFuture<'a, String>;
 
-    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> Answer<'a, ()>;
+    fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> StoreFuture<'a, ()>;
 
-    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> Answer<'a, ()>;
+    fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> StoreFuture<'a, ()>;
 
     /// Lists the keys below `start`, which is empty or ends with a slash. The listing is recursive if `deep`
     /// is set.
-    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> Answer<'a, Page>;
+    fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> StoreFuture<'a, Page>;
 
-    fn delete<'a>(&'a self, key: &'a str) -> Answer<'a, ()>;
+    fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()>;
 }

@@ -55,7 +55,7 @@ async fn memory_and_folders_behave_as_buckets() {
 }
 
 #[tokio::test]
-async fn of_writers_that_share_a_folder_one_wins() {
+async fn only_one_concurrent_conditional_write_succeeds() {
     let root = tempfile::tempdir().unwrap();
     let was = folder(root.path()).put_if("m", "first".into(), None).await.unwrap();
     let write =
@@ -66,7 +66,7 @@ async fn of_writers_that_share_a_folder_one_wins() {
 }
 
 #[tokio::test]
-async fn a_folder_that_is_gone_is_not_empty_and_names_stay_within_it() {
+async fn a_missing_directory_is_an_error_and_names_cannot_escape() {
     let root = tempfile::tempdir().unwrap();
     let gone = folder(&root.path().join("gone"));
     let (get, list, put) = tokio::join!(gone.get("m"), gone.list(""), gone.put("m", Bytes::new()));
@@ -77,7 +77,7 @@ async fn a_folder_that_is_gone_is_not_empty_and_names_stay_within_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_whose_answer_is_lost_is_no_lost_race() {
+async fn a_lost_response_is_not_reported_as_a_lost_race() {
     for seed in 0..200 {
         let (bucket, faults) = Bucket::faulty(seed, 40);
         let outcome = bucket.put_if("m", "one".into(), None).await;
@@ -90,7 +90,7 @@ async fn a_write_whose_answer_is_lost_is_no_lost_race() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_is_whole_or_is_not_there() {
+async fn an_upload_is_atomic() {
     let (bytes, mut whole) = (large(), 0);
     for seed in 0..12 {
         let (bucket, faults) = Bucket::faulty(seed, 60);
@@ -109,7 +109,7 @@ async fn an_upload_is_whole_or_is_not_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_end_in_time_and_repeats_stay_below_a_rate() {
+async fn requests_time_out_and_retries_are_rate_limited() {
     let (bucket, faults) = Bucket::faulty(1, 0);
     faults.set_hanging(true);
     let begun = Instant::now();
@@ -128,7 +128,7 @@ async fn requests_end_in_time_and_repeats_stay_below_a_rate() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_where_a_cluster_only_reads() {
+async fn a_read_only_bucket_rejects_writes() {
     let bucket = Bucket::in_memory();
     let other = bucket.at(&"s3://memory/other".parse().unwrap()).unwrap();
     other.put("m", "kept".into()).await.unwrap();
@@ -148,7 +148,7 @@ async fn nothing_is_written_where_a_cluster_only_reads() {
 }
 
 #[test]
-fn urls_are_read_as_people_write_them() {
+fn urls_are_parsed_and_normalized() {
     let read = |text: &str| text.parse::<Location>().map(|location| location.to_string());
     for (text, plain) in [
         ("s3://bucket", "s3://bucket"),

@@ -78,7 +78,7 @@ impl Upload {
             // find it.
             let end = bucket.get_range(&self.name, self.sent - 1..self.sent + 1).await;
             if !end.is_ok_and(|end| end.len() == 1) {
-                return Err(of_upload(error));
+                return Err(map_missing_upload(error));
             }
         }
         self.id = None;
@@ -88,7 +88,7 @@ impl Upload {
     /// Aborts the upload, so that the bucket discards its parts.
     pub async fn abort(mut self) {
         if let Some(id) = self.id.take() {
-            give_up(self.bucket.clone(), self.name.clone(), id).await;
+            abort_multipart(self.bucket.clone(), self.name.clone(), id).await;
         }
     }
 
@@ -107,7 +107,7 @@ impl Upload {
         self.id = Some(id.clone());
         let (index, size) = (self.parts.len(), size_of_pieces(&pieces));
         let put = || bucket.store.put_part(Part { key: &key, id: &id, index, pieces: &pieces });
-        let part = bucket.requests.send(Request::Put, size, &put).await.map_err(of_upload)?;
+        let part = bucket.requests.send(Request::Put, size, &put).await.map_err(map_missing_upload)?;
         bucket.counters().count_written(size);
         self.parts.push(part);
         self.sent += size;
@@ -118,16 +118,14 @@ impl Upload {
 
 /// Maps a 404 for the upload to a transient error. A lifecycle rule may have aborted the upload, and a new
 /// one may succeed.
-fn of_upload(error: BucketError) -> BucketError {
+fn map_missing_upload(error: BucketError) -> BucketError {
     match error {
-        BucketError::NotFound => {
-            BucketError::Unavailable("the multipart upload no longer exists".to_owned())
-        }
+        BucketError::NotFound => BucketError::Unavailable("the multipart upload no longer exists".to_owned()),
         error => error,
     }
 }
 
-async fn give_up(bucket: Bucket, name: String, id: String) {
+async fn abort_multipart(bucket: Bucket, name: String, id: String) {
     let key = bucket.location.key(&name);
     // A failure does not affect the bucket's health, because policies often omit the permission to abort.
     let abort =
@@ -139,7 +137,7 @@ async fn give_up(bucket: Bucket, name: String, id: String) {
 impl Drop for Upload {
     fn drop(&mut self) {
         if let (Some(id), Ok(runtime)) = (self.id.take(), tokio::runtime::Handle::try_current()) {
-            runtime.spawn(give_up(self.bucket.clone(), self.name.clone(), id));
+            runtime.spawn(abort_multipart(self.bucket.clone(), self.name.clone(), id));
         }
     }
 }

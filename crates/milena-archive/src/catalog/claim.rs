@@ -7,13 +7,13 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::moments;
+use super::store;
 use crate::bucket::{Bucket, BucketError, OWNER_OBJECT, Version};
 
 const NAME: &str = "cluster.json";
 /// The folders below its prefix that a cluster writes to.
-const FOLDERS: [&str; 2] = ["topics", moments::FOLDER];
-const DELETIONS_AT_A_TIME: usize = 16;
+const FOLDERS: [&str; 2] = ["topics", store::FOLDER];
+const MAX_CONCURRENT_DELETIONS: usize = 16;
 
 /// A cluster's claim to a prefix. The first claim written wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,14 +34,14 @@ pub struct Claim {
     pub incarnation: Option<Uuid>,
     /// The restore that initialized the cluster; `None` if it started empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub beginning: Option<Beginning>,
+    pub beginning: Option<RestorePlan>,
 }
 
 /// What a cluster is restored or copied from. It is stored in the claim, so that all brokers use the same
 /// plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Beginning {
+pub struct RestorePlan {
     /// The prefix of the origin cluster.
     pub url: String,
     /// Whether this cluster is a disposable copy, whose objects are deleted with it.
@@ -52,7 +52,7 @@ pub struct Beginning {
     /// The time up to which records are restored; `None` for all records.
     pub until_ms: Option<i64>,
     /// The topics to restore, by name.
-    pub topics: BTreeMap<String, Borrowed>,
+    pub topics: BTreeMap<String, RestoredTopic>,
     /// Whether the restore is complete, so that clients may connect.
     pub done: bool,
     /// What the restore cannot deliver. Each warning names its topics.
@@ -66,7 +66,7 @@ pub struct Beginning {
 /// A topic that starts with the records of a topic in the origin cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Borrowed {
+pub struct RestoredTopic {
     /// The topic ID in the origin.
     pub origin_id: Uuid,
     /// The partition count in the origin.
@@ -192,7 +192,7 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         }
         count += names.len();
         let deletions = stream::iter(names).map(|name| async move { bucket.delete(&name).await });
-        deletions.buffer_unordered(DELETIONS_AT_A_TIME).try_collect::<()>().await?;
+        deletions.buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
     }
     bucket.delete(OWNER_OBJECT).await?;
     // The claim is deleted last, so that an interrupted deletion can be retried.

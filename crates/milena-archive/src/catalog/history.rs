@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     bucket::{Bucket, BucketError, Version},
     layout::{ObjectId, PartitionFolder},
-    manifest::{Manifest, Place, Segment},
+    manifest::{Manifest, OriginLocation, Segment},
     tier::TierError,
 };
 
@@ -32,7 +32,7 @@ pub struct History {
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    origins: Vec<Place>,
+    origins: Vec<OriginLocation>,
 }
 
 /// A value that applies to the restore points from `since` up to, but not including, `until`.
@@ -154,7 +154,7 @@ impl History {
         Ok(())
     }
 
-    fn origin_index(&mut self, place: &Place) -> u16 {
+    fn origin_index(&mut self, place: &OriginLocation) -> u16 {
         let index = self.origins.iter().position(|known| known == place).unwrap_or_else(|| {
             self.origins.push(place.clone());
             self.origins.len() - 1

@@ -7,15 +7,15 @@ use milena_crds::settings::{
     Config, TOPIC_SETTINGS, Update, broker_setting, check_broker, check_topic, effective, topic_setting,
 };
 
-use super::{Borrowed, Catalog, CatalogTopic};
+use super::{Catalog, CatalogTopic, RestoredTopic};
 
 /// Topic configs that control deletion. A restored topic keeps their effective values, whatever the new
 /// cluster's defaults are.
-const DELETE_RECORDS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 /// Name fragments of configs whose values cannot exceed the number of brokers.
-const COUNT_BROKERS: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
+const LIMITED_BY_BROKER_COUNT: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
 /// Name fragments of configs that are specific to the origin's brokers or network, and are not restored.
-const STAY_THERE: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
+const ORIGIN_SPECIFIC: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
 
 /// Returns whether a name matches a pattern in which `*` matches any text.
 pub fn matches(pattern: &str, name: &str) -> bool {
@@ -56,7 +56,7 @@ impl Catalog {
     ///
     /// # Errors
     /// A pattern matches no topic, which is usually a typo.
-    pub fn choose(&self, filter: Filter<'_>) -> Result<BTreeMap<String, Borrowed>, String> {
+    pub fn choose(&self, filter: Filter<'_>) -> Result<BTreeMap<String, RestoredTopic>, String> {
         if let Some(idle) =
             filter.topics.iter().find(|one| !self.topics.keys().any(|name| matches(one, name)))
         {
@@ -71,11 +71,11 @@ impl Catalog {
         let is_chosen = |name: &str| {
             (filter.topics.is_empty() || among(filter.topics, name)) && !among(filter.excluded, name)
         };
-        let borrow = |topic: &CatalogTopic| Borrowed {
+        let borrow = |topic: &CatalogTopic| RestoredTopic {
             origin_id: topic.id,
             partitions: topic.partitions,
             tiered: topic.tiered,
-            ..Borrowed::default()
+            ..RestoredTopic::default()
         };
         let chosen = self.topics.iter().filter(|(name, _)| is_chosen(name));
         Ok(chosen.map(|(name, topic)| (name.clone(), borrow(topic))).collect())
@@ -98,7 +98,7 @@ impl Catalog {
             let is_known = check_broker(name, value.as_str()).is_ok();
             is_known
                 && can_take(name)
-                && suits(name, value.as_str(), target.brokers)
+                && fits_cluster(name, value.as_str(), target.brokers)
                 && !is_own(name)
                 && !has_own_synonym(name)
         });
@@ -109,9 +109,9 @@ impl Catalog {
     pub fn topic_config_for(&self, topic: &CatalogTopic, target: Target<'_>) -> Config {
         let mut config = topic.config.clone();
         config.retain(|name, value| {
-            check_topic(name, value.as_str()).is_ok() && suits(name, value.as_str(), target.brokers)
+            check_topic(name, value.as_str()).is_ok() && fits_cluster(name, value.as_str(), target.brokers)
         });
-        for setting in DELETE_RECORDS.into_iter().filter_map(topic_setting) {
+        for setting in RETENTION_CONFIGS.into_iter().filter_map(topic_setting) {
             let was = effective(setting, &topic.config, &self.settings);
             if was != effective(setting, &topic.config, target.settings) {
                 config.insert(setting.name.to_owned(), was.as_ref().into());
@@ -125,9 +125,9 @@ impl Catalog {
 }
 
 /// Returns whether a config is valid for another cluster with this many brokers.
-fn suits(name: &str, value: &str, brokers: i32) -> bool {
+fn fits_cluster(name: &str, value: &str, brokers: i32) -> bool {
     let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     let needs_more =
-        is_among(&COUNT_BROKERS) && value.trim().parse::<i32>().is_ok_and(|count| count > brokers);
-    !needs_more && !is_among(&STAY_THERE)
+        is_among(&LIMITED_BY_BROKER_COUNT) && value.trim().parse::<i32>().is_ok_and(|count| count > brokers);
+    !needs_more && !is_among(&ORIGIN_SPECIFIC)
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{
     Catalog,
     cut::{self, Cluster, CutError},
-    moments::{self, FOLDER},
+    store::{self, FOLDER},
 };
 use crate::bucket::{Bucket, BucketError};
 
@@ -61,7 +61,7 @@ impl RestorePoints {
 
     async fn refresh(&mut self) -> Result<(), BucketError> {
         let entries = self.bucket.list(FOLDER).await?;
-        let times: BTreeSet<i64> = entries.iter().filter_map(|entry| moments::time_of(&entry.name)).collect();
+        let times: BTreeSet<i64> = entries.iter().filter_map(|entry| store::time_of(&entry.name)).collect();
         self.deleted_topics = entries
             .iter()
             .filter_map(|entry| entry.name.strip_prefix(DELETED_TOPICS)?.parse().ok())
@@ -71,7 +71,7 @@ impl RestorePoints {
             if self.points.contains_key(&time_ms) {
                 continue;
             }
-            let sequence = moments::read_sequence(&self.bucket, time_ms).await?;
+            let sequence = store::read_sequence(&self.bucket, time_ms).await?;
             self.last_sequence = self.last_sequence.max(sequence.unwrap_or(0));
             self.points.insert(time_ms, Point { sequence, topics: None });
         }
@@ -97,7 +97,7 @@ impl RestorePoints {
         self.refresh().await?;
         // Leaders release the objects of unfinished restore points once they learn of a later one.
         if self.last_sequence > sequence {
-            self.bucket.delete(&moments::name_of(time_ms)).await?;
+            self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));
         }
         Ok(catalog)
@@ -116,8 +116,8 @@ impl RestorePoints {
     ) -> Result<(), CutError> {
         self.refresh().await?;
         let times: Vec<i64> = self.points.keys().copied().collect();
-        for time_ms in moments::old_moments(&times, now_ms, retention_ms) {
-            self.bucket.delete(&moments::name_of(time_ms)).await?;
+        for time_ms in store::expired_restore_points(&times, now_ms, retention_ms) {
+            self.bucket.delete(&store::name_of(time_ms)).await?;
             self.points.remove(&time_ms);
         }
         let mut retained: Vec<u64> = self.points.values().filter_map(|point| point.sequence).collect();

@@ -1,4 +1,4 @@
-use super::{moments::old_moments, *};
+use super::{store::expired_restore_points, *};
 use crate::bucket::{Bucket, BucketError};
 
 const HOUR: i64 = 3_600_000;
@@ -17,14 +17,16 @@ fn catalog(topics: &[&str]) -> Catalog {
 }
 
 fn claim(cluster_id: &str, is_copy: bool) -> Claim {
-    let beginning = Some(Beginning { is_copy, ..Beginning::default() });
+    let beginning = Some(RestorePlan { is_copy, ..RestorePlan::default() });
     Claim { cluster_id: cluster_id.to_owned(), beginning, ..Claim::default() }
 }
 
 #[tokio::test]
-async fn a_moment_is_found_by_its_time_or_a_later_one() {
+async fn the_last_restore_point_at_or_before_a_time_is_found() {
     let bucket = Bucket::in_memory();
-    assert!(find_moment(&bucket, None).await.unwrap_err().to_string().contains("no cluster has written"));
+    assert!(
+        find_restore_point(&bucket, None).await.unwrap_err().to_string().contains("no cluster has written")
+    );
     let (early, late) = (1_772_366_400_000, 1_772_366_460_007);
     let mut second = catalog(&["a", "b"]);
     let offsets = [(2, Committed { offset: 7, metadata: "line\nbreak".to_owned() })].into();
@@ -33,9 +35,9 @@ async fn a_moment_is_found_by_its_time_or_a_later_one() {
     second.write(&bucket, late).await.unwrap();
     bucket.put("catalog/notes.txt", "of somebody".into()).await.unwrap();
     for (until, found) in [(None, late), (Some(late), late), (Some(late - 1), early)] {
-        assert_eq!(find_moment(&bucket, until).await, Ok(found));
+        assert_eq!(find_restore_point(&bucket, until).await, Ok(found));
     }
-    let too_early = find_moment(&bucket, Some(early - 1)).await.unwrap_err().to_string();
+    let too_early = find_restore_point(&bucket, Some(early - 1)).await.unwrap_err().to_string();
     assert!(too_early.contains("is 2026-03-01T12:00:00.000Z"), "{too_early}");
     assert_eq!(Catalog::read(&bucket, late).await.unwrap(), second);
     let summary = read_summary(&bucket, late).await.unwrap();
@@ -50,18 +52,22 @@ async fn a_moment_is_found_by_its_time_or_a_later_one() {
 }
 
 #[test]
-fn moments_thin_out_and_the_newest_stays() {
+fn old_restore_points_are_thinned_and_the_newest_is_kept() {
     let all: Vec<i64> = (0..=5 * 60).map(|minute| minute * 60_000).collect();
-    let old = old_moments(&all, 5 * HOUR, 3 * HOUR);
+    let old = expired_restore_points(&all, 5 * HOUR, 3 * HOUR);
     let kept: Vec<i64> = all.iter().copied().filter(|time| !old.contains(time)).collect();
     assert_eq!(kept[..3], [2 * HOUR, 3 * HOUR, 4 * HOUR]);
     assert_eq!(kept.len(), 2 + 61);
-    assert_eq!(old_moments(&[1, 2], 1000 * HOUR, HOUR), [1]);
-    assert_eq!(old_moments(&[1, 2, 3, 4], 5, 2), [1, 2], "a short retention applies to the last hour, too");
+    assert_eq!(expired_restore_points(&[1, 2], 1000 * HOUR, HOUR), [1]);
+    assert_eq!(
+        expired_restore_points(&[1, 2, 3, 4], 5, 2),
+        [1, 2],
+        "a short retention applies to the last hour, too"
+    );
 }
 
 #[test]
-fn filters_choose_topics_and_name_a_typing_error() {
+fn filters_select_topics_and_report_unmatched_patterns() {
     let catalog = catalog(&["orders", "orders.pii", "payments", "aba"]);
     let choose = |topics: &[&str], excluded: &[&str]| {
         let [topics, excluded] =
@@ -75,7 +81,7 @@ fn filters_choose_topics_and_name_a_typing_error() {
 }
 
 #[test]
-fn a_smaller_cluster_keeps_records_as_long_and_still_takes_writes() {
+fn a_smaller_cluster_keeps_retention_and_stays_writable() {
     let settings = config(&[
         ("log.retention.hours", "720"),
         ("log.segment.bytes", "2000000"),
@@ -107,7 +113,7 @@ fn a_smaller_cluster_keeps_records_as_long_and_still_takes_writes() {
 }
 
 #[tokio::test]
-async fn of_a_copy_only_what_it_wrote_goes() {
+async fn deleting_a_copy_removes_only_its_own_objects() {
     let root = Bucket::in_memory().at(&"s3://memory".parse().unwrap()).unwrap();
     let at = |prefix: &str| root.at(&format!("s3://memory/{prefix}").parse().unwrap()).unwrap();
     let (copy, production) = (at("pr-1"), at("pr-12"));
@@ -140,7 +146,7 @@ async fn a_restored_backup_of_a_copy_deletes_nothing_of_that_copy() {
     with(["cluster", "partitions"]).write(&bucket, None).await.unwrap();
     let refused = delete_copy(&bucket, Some(&with(["restored", "restored too"]))).await;
     assert!(matches!(refused, Err(BucketError::Denied(_))));
-    assert_eq!(delete_copy(&bucket, Some(&with(["applied anew", "partitions"]))).await, Ok(1));
+    assert_eq!(delete_copy(&bucket, Some(&with(["reapplied", "partitions"]))).await, Ok(1));
 }
 
 #[tokio::test]

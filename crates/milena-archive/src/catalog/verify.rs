@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{Beginning, Catalog, History, show_time};
+use super::{Catalog, History, RestorePlan, show_time};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -58,7 +58,7 @@ impl Shortfall {
     }
 }
 
-impl Beginning {
+impl RestorePlan {
     /// Decides where the records of each topic come from, and fills in `warnings` and `incomplete`.
     ///
     /// # Errors

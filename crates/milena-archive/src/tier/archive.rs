@@ -17,17 +17,17 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use uuid::Uuid;
 
 use super::{
-    TierError, aside,
+    TierError,
     cache::{CachedChunk, Slots},
     object::{self, Chunk, Index},
     quota::Quota,
-    to_u64,
+    run_blocking, to_u64,
 };
 use crate::{
     bucket::{Bucket, BucketError},
     catalog::Claim,
     layout::{self, ObjectId, PartitionFolder},
-    manifest::{BORROWED_EPOCH, Manifest, Place, Segment},
+    manifest::{BORROWED_EPOCH, Manifest, OriginLocation, Segment},
 };
 
 /// Maximum number of concurrent manifest requests, which bounds the connections of a new leader of thousands
@@ -36,7 +36,7 @@ const MANIFESTS: usize = 32;
 /// Limits of the index cache: its size in bytes and its number of entries.
 const INDEXES: (u64, usize) = (4 << 20, 2048);
 /// Maximum number of cached chunks. Each is an open file.
-const MOST_CHUNKS: usize = 2048;
+const MAX_CHUNKS: usize = 2048;
 
 /// The resource limits of a broker's tiered storage.
 #[derive(Clone, Debug)]
@@ -138,7 +138,7 @@ impl Archive {
             copy_quota: Quota::unlimited(),
             fetch_quota: Quota::unlimited(),
             indexes: Slots::new(INDEXES.0, INDEXES.1),
-            chunks: Slots::new(0, MOST_CHUNKS),
+            chunks: Slots::new(0, MAX_CHUNKS),
             requires_claim: AtomicBool::new(false),
             proposals: Notify::new(),
             retained: Mutex::default(),
@@ -248,7 +248,7 @@ impl Archive {
     }
 
     /// Returns a read-only client for another cluster's bucket (rule 21).
-    pub(super) fn bucket_at(&self, place: &Place) -> Result<Bucket, TierError> {
+    pub(super) fn bucket_at(&self, place: &OriginLocation) -> Result<Bucket, TierError> {
         if let Some((_, bucket)) = self.origins.lock().iter().find(|(url, _)| *url == place.url) {
             return Ok(bucket.clone());
         }
@@ -307,7 +307,7 @@ impl Archive {
     /// Reads and verifies the batches of a chunk. Borrowed batches get [`BORROWED_EPOCH`].
     pub(super) async fn read_chunk(&self, object: &Object, chunk: &Chunk) -> Result<Bytes, TierError> {
         let bytes = self.read_range(object, chunk.range()).await?;
-        aside(|| {
+        run_blocking(|| {
             object::verify(&bytes, chunk).map_err(|reason| object.damaged(reason))?;
             Ok(match object.segment.origin {
                 Some(_) => object::with_leader_epoch(bytes, BORROWED_EPOCH),

@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use super::{TierError, to_u64};
 
 /// Minimum number of entries however small the capacity is, so that a reader finds what was loaded for it.
-const FEWEST: usize = 4;
+const MIN_ENTRIES: usize = 4;
 /// Time after which an unread prefetched entry counts as abandoned.
-const FORSAKEN: Duration = Duration::from_secs(30);
+const PREFETCH_EXPIRY: Duration = Duration::from_secs(30);
 /// Time after which an unused entry is evicted.
 const IDLE: Duration = Duration::from_secs(600);
 /// Maximum bytes of entries that were loaded once and read to their end.
@@ -48,7 +48,7 @@ struct State<K, V> {
     clock: u64,
     /// Keys that were recently evicted after a single read. A key that is loaded again is in demand and is
     /// not evicted early.
-    gone_early: VecDeque<K>,
+    evicted_early: VecDeque<K>,
 }
 
 /// How far readers have read an entry.
@@ -66,7 +66,7 @@ enum Slot<V> {
 }
 
 /// The result of a cache lookup.
-pub(super) enum Found<V> {
+pub(super) enum Lookup<V> {
     /// The value, and whether this is its first lookup.
     Here(Arc<V>, bool),
     /// The caller must load the value, and then call [`Slots::put`] or [`Slots::remove`].
@@ -77,8 +77,13 @@ pub(super) enum Found<V> {
 
 impl<K: Copy + Eq + Hash, V> Slots<K, V> {
     pub(super) fn new(capacity: u64, most: usize) -> Slots<K, V> {
-        let state =
-            State { slots: HashMap::new(), capacity, loaded: (0, 0), clock: 0, gone_early: VecDeque::new() };
+        let state = State {
+            slots: HashMap::new(),
+            capacity,
+            loaded: (0, 0),
+            clock: 0,
+            evicted_early: VecDeque::new(),
+        };
         Slots { state: Mutex::new(state), most }
     }
 
@@ -91,19 +96,19 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
     }
 
     /// Looks up a value of size `bytes` that a reader needs now.
-    pub(super) fn find(&self, key: K, bytes: u64) -> Found<V> {
+    pub(super) fn find(&self, key: K, bytes: u64) -> Lookup<V> {
         let state = &mut *self.state.lock();
         state.clock += 1;
         match state.slots.get_mut(&key) {
             Some(Slot::Loaded { value, used, progress, .. }) => {
                 *used = (state.clock, Instant::now());
-                Found::Here(value.clone(), std::mem::replace(progress, Progress::Begun) == Progress::Unread)
+                Lookup::Here(value.clone(), std::mem::replace(progress, Progress::Begun) == Progress::Unread)
             }
-            Some(Slot::Loading { .. }) => Found::Loading,
-            Some(Slot::Failed(error)) => Found::Failed(error.clone()),
+            Some(Slot::Loading { .. }) => Lookup::Loading,
+            Some(Slot::Failed(error)) => Lookup::Failed(error.clone()),
             None => {
                 state.slots.insert(key, Slot::Loading { bytes });
-                Found::ToLoad
+                Lookup::ToLoad
             }
         }
     }
@@ -126,7 +131,11 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let now = Instant::now();
         let waiting = state.slots.values().map(|slot| match slot {
             Slot::Loading { bytes } => *bytes,
-            Slot::Loaded { bytes, used, progress: Progress::Unread, .. } if now - used.1 < FORSAKEN => *bytes,
+            Slot::Loaded { bytes, used, progress: Progress::Unread, .. }
+                if now - used.1 < PREFETCH_EXPIRY =>
+            {
+                *bytes
+            }
             _ => 0,
         });
         let has_room = waiting.sum::<u64>() + bytes <= state.capacity / 2;
@@ -142,13 +151,13 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let mut gone = Vec::new();
         let mut state = self.state.lock();
         gone.push(state.take(&key));
-        let is_in_demand = state.gone_early.contains(&key);
-        while let Some(passed) = state.passed_too_long_ago() {
+        let is_in_demand = state.evicted_early.contains(&key);
+        while let Some(passed) = state.read_once_victim() {
             gone.push(state.take(&passed));
-            state.gone_early.truncate(self.most);
-            state.gone_early.push_front(passed);
+            state.evicted_early.truncate(self.most);
+            state.evicted_early.push_front(passed);
         }
-        while state.loaded.1 >= FEWEST
+        while state.loaded.1 >= MIN_ENTRIES
             && (state.loaded.0 + bytes > state.capacity || state.loaded.1 >= self.most)
         {
             let used = state.slots.iter().filter_map(|(key, slot)| match slot {
@@ -189,14 +198,14 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         let gone: Vec<_> = idle.iter().map(|key| state.take(key)).collect();
         drop(state);
         if !gone.is_empty() {
-            super::aside(|| drop(gone));
+            super::run_blocking(|| drop(gone));
         }
     }
 }
 
 impl<K: Copy + Eq + Hash, V> State<K, V> {
     /// Returns the least recently used read-once entry if such entries exceed `PASSED_BYTES`.
-    fn passed_too_long_ago(&self) -> Option<K> {
+    fn read_once_victim(&self) -> Option<K> {
         let passed = self.slots.iter().filter_map(|(key, slot)| match slot {
             Slot::Loaded { bytes, used, progress: Progress::Passed, is_in_demand: false, .. } => {
                 Some((*key, *bytes, used.0))
@@ -325,7 +334,7 @@ mod tests {
     fn read_through(slots: &Slots<u32, ()>, keys: Range<u32>) -> usize {
         let mut loads = 0;
         for key in keys {
-            while let Found::ToLoad = slots.find(key, BYTES) {
+            while let Lookup::ToLoad = slots.find(key, BYTES) {
                 slots.put(key, (), BYTES);
                 loads += 1;
             }
@@ -335,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_once_goes_early_and_what_is_read_again_stays() {
+    fn read_once_entries_are_evicted_before_reread_entries() {
         let slots = Slots::new(30 * BYTES, 100);
         slots.put(1000, (), BYTES);
         assert_eq!(read_through(&slots, 0..20), 20);
@@ -344,6 +353,6 @@ mod tests {
         assert_eq!(read_through(&slots, 0..10), 10);
         assert_eq!(read_through(&slots, 100..200), 100);
         assert_eq!(read_through(&slots, 0..10), 0, "a long read has pushed nothing out");
-        assert!(matches!(slots.find(1000, BYTES), Found::Here(_, true)), "an unread entry is kept");
+        assert!(matches!(slots.find(1000, BYTES), Lookup::Here(_, true)), "an unread entry is kept");
     }
 }

@@ -7,7 +7,9 @@ use milena_storage::Compaction;
 use tokio::sync::SemaphorePermit;
 use tracing::{error, info};
 
-use super::{ArchivedLog, Keeper, Policy, TierError, aside, keeper::delete_at_ms, plan, upload::Writer};
+use super::{
+    ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, plan, run_blocking, upload::Writer,
+};
 use crate::manifest::{Manifest, Segment};
 
 /// Delay before the next compaction after a failure other than a bucket error, in milliseconds.
@@ -37,7 +39,7 @@ impl Keeper {
     async fn merge(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let (manifest, log) = (self.manifest()?, self.log.clone());
         let Some(group) = plan::segments_to_merge(&manifest, policy) else { return Ok(false) };
-        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
+        let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
         let merged = self.rewrite_group(None, &manifest, &group).await?;
         self.change(|next| merged.into_iter().for_each(|merged| next.replace(merged, delete_at_ms(policy))))
             .await?;
@@ -50,7 +52,7 @@ impl Keeper {
         else {
             return Ok(false);
         };
-        let Some(_turn) = turn_to_rewrite(&log).await else { return Ok(true) };
+        let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
         let dirty = manifest.cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
         let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, policy.now_ms);
         self.clean(compaction, &manifest, sources, policy).await?;
@@ -67,7 +69,7 @@ impl Keeper {
         policy: &Policy,
     ) -> Result<(), TierError> {
         let first_dirty = compaction.end();
-        self.learn(&mut compaction, manifest, sources).await?;
+        self.collect_keys(&mut compaction, manifest, sources).await?;
         let end = compaction.end();
         if end == first_dirty {
             let reason = "log.cleaner.dedupe.buffer.size is too small for the keys of one batch";
@@ -92,7 +94,7 @@ impl Keeper {
     }
 
     /// Runs the first pass, which finds the newest offset of each key until the key map is full.
-    async fn learn(
+    async fn collect_keys(
         &self,
         compaction: &mut Compaction,
         manifest: &Manifest,
@@ -105,7 +107,7 @@ impl Keeper {
             let (object, index) = self.log.open(manifest, segment).await?;
             for chunk in object.chunks(&index, first_dirty) {
                 let batches = self.log.archive.read_served(&object, chunk, first_dirty).await?;
-                if !aside(|| compaction.collect_keys(&batches, &index.aborted))
+                if !run_blocking(|| compaction.collect_keys(&batches, &index.aborted))
                     .map_err(|error| object.damaged(error))?
                 {
                     return Ok(());
@@ -138,7 +140,7 @@ impl Keeper {
             for (number, chunk) in chunks.iter().enumerate() {
                 let batches = archive.read_served(&object, chunk, manifest.start).await?;
                 let filter = |compaction: &mut &mut Compaction| {
-                    aside(|| compaction.filter(&batches, &index.aborted, last.end))
+                    run_blocking(|| compaction.filter(&batches, &index.aborted, last.end))
                 };
                 let left = compaction.as_mut().map_or(Ok(None), filter);
                 let left = left.map_err(|error| object.damaged(error))?;
@@ -174,7 +176,7 @@ impl Keeper {
 
 /// Waits for the broker's single rewrite permit. Returns `None` if other work arrives first, so that uploads
 /// are not delayed.
-async fn turn_to_rewrite(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
+async fn acquire_rewrite_permit(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
     tokio::select! {
         biased;
         turn = log.archive.cleaner.acquire() => turn.ok(),

@@ -42,7 +42,7 @@ pub enum TierError {
     Damaged {
         /// The object's name.
         name: String,
-        /// What is wrong with it.
+        /// A description of the damage.
         reason: String,
     },
     /// A local operation failed.

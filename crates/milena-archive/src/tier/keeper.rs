@@ -15,20 +15,21 @@ use milena_storage::LogReader;
 use tracing::{debug, error, info, warn};
 
 use super::{
-    ArchivedLog, Policy, RemoteTracker, TierError, aside,
+    ArchivedLog, Policy, RemoteTracker, TierError,
     plan::{self, DAY_MS, Lineage},
+    run_blocking,
     upload::Writer,
 };
 use crate::{
     bucket::{BucketError, Version},
     layout::PartitionFolder,
-    manifest::{Manifest, Place, Segment},
+    manifest::{Manifest, OriginLocation, Segment},
 };
 
 /// Time for which objects with diverging records are kept for inspection, in milliseconds.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
 /// Maximum number of objects deleted per round, because uploads wait meanwhile.
-const DELETES: usize = 256;
+const MAX_DELETES_PER_ROUND: usize = 256;
 /// Number of consecutive lost races for the manifest that count as a failure. A leader change explains only one or two.
 const MAX_LOST_RACES: u32 = 5;
 
@@ -116,7 +117,7 @@ impl Keeper {
     pub async fn run_round(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let done = self.work(policy).await;
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
-        self.log.note_trouble(done.as_ref().err().filter(is_trouble));
+        self.log.set_last_error(done.as_ref().err().filter(is_trouble));
         if done.is_err() {
             // An upload may have been orphaned.
             self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));
@@ -154,7 +155,7 @@ impl Keeper {
         if version.is_some() {
             // After the read, because a copy of this cluster takes the prefix before it writes a manifest (rule 22).
             let verified = self.log.archive.bucket.verify_owner().await;
-            verified.inspect_err(|_| self.show_shared_history(&found))?;
+            verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
         if found.leader_epoch > self.leader_epoch {
             return Err(TierError::Fenced(found.leader_epoch));
@@ -207,7 +208,7 @@ impl Keeper {
         let manifest = Arc::new(found);
         if lineage == Lineage::Same && next == *manifest {
             // Serve reads even if the bucket rejects writes.
-            self.log.show(self.leader_epoch, manifest.clone());
+            self.log.publish_to_readers(self.leader_epoch, manifest.clone());
         }
         self.held = Some(Held { manifest, version, truncations });
         if must_write {
@@ -218,27 +219,30 @@ impl Keeper {
         }
         if lineage == Lineage::Shorter {
             let manifest = self.manifest()?;
-            if !aside(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
+            if !run_blocking(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
                 return Err(TierError::Changed);
             }
-            info!(partition = %self.log.folder, from = log.end, to = manifest.end(), "the local log is shorter than the manifest; continuing from the manifest's end");
+            info!(
+                partition = %self.log.folder, from = log.end, to = manifest.end(),
+                "the local log is shorter than the manifest; continuing from the manifest's end"
+            );
             self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
             self.change(|next| next.takeover = takeover.or(next.takeover)).await?;
         }
-        self.log.show(self.leader_epoch, self.manifest()?);
+        self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         self.local.note_start_known(self.leader_epoch);
         Ok(())
     }
 
     /// Lets a fenced cluster serve the records that left its disks before another cluster took the prefix (rule 22).
-    fn show_shared_history(&self, theirs: &Manifest) {
+    fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
         // Compaction beyond the shared records removes keys because of records that this cluster does not have.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
-            self.log.show(self.leader_epoch, Arc::new(shared));
+            self.log.publish_to_readers(self.leader_epoch, Arc::new(shared));
         }
     }
 
@@ -301,7 +305,7 @@ impl Keeper {
         self.confirm_no_manifest(policy).await?;
         let reader = self.local.reader();
         if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0) {
-            let place = Place { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
+            let place = OriginLocation { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
             let theirs = PartitionFolder { topic_id: origin.topic_id, ..*folder };
             if let Some(sequence) = origin.sequence {
                 return Ok((super::restored::first_manifest(origin, theirs, &place, sequence).await?, None));
@@ -358,7 +362,7 @@ impl Keeper {
         change(&mut next);
         if next != *before {
             self.publish(next).await?;
-            self.log.show(self.leader_epoch, self.manifest()?);
+            self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
         Ok(())
     }
@@ -372,10 +376,10 @@ impl Keeper {
         let manifest = self.manifest()?;
         let mut start = manifest.start;
         if !manifest.segments.is_empty() {
-            let uncopied = aside(|| reader.bytes_from(manifest.end()));
+            let uncopied = run_blocking(|| reader.bytes_from(manifest.end()));
             start = plan::start_by_retention(&manifest, uncopied, policy);
             if start > reader.log_start_offset() {
-                aside(|| self.local.drop_below(self.leader_epoch, start));
+                run_blocking(|| self.local.drop_below(self.leader_epoch, start));
             }
         }
         let wanted = self.log.wanted_start();
@@ -397,10 +401,10 @@ impl Keeper {
         } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             // Fence an earlier leader that may be about to write the first manifest with the deleted records.
             self.publish(Manifest::clone(&manifest)).await?;
-            self.log.show(self.leader_epoch, self.manifest()?);
+            self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
         if deleted_to > reader.log_start_offset() {
-            aside(|| self.local.drop_below(self.leader_epoch, deleted_to));
+            run_blocking(|| self.local.drop_below(self.leader_epoch, deleted_to));
         }
         self.log.note_deleted(wanted);
         Ok(())
@@ -413,7 +417,7 @@ impl Keeper {
             return Ok(());
         }
         let may_tier = self.local.remote().allows_tiering(self.leader_epoch);
-        aside(|| {
+        run_blocking(|| {
             let expired_to_ms = match policy.tier.local_retention_ms {
                 ..0 => i64::MIN,
                 retention_ms => policy.now_ms.saturating_sub(retention_ms),
@@ -436,7 +440,7 @@ impl Keeper {
             return Ok(false);
         }
         let (waiting, stable_end) =
-            (aside(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
+            (run_blocking(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
         let due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
         let Some(due) = due else { return Ok(false) };
         if !self.local.remote().allows_tiering(self.leader_epoch) {
@@ -449,7 +453,7 @@ impl Keeper {
             let mut writer = Writer::new(&log, from, leader_epoch);
             writer.add_from(&reader, from..due.end).await?;
             let epochs = writer.index.epochs.clone();
-            let producers = aside(|| local.producers_at(due.end));
+            let producers = run_blocking(|| local.producers_at(due.end));
             let took_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(0);
             let segment = writer.finish(due.end, &producers, policy.now_ms.saturating_add(took_ms)).await?;
             Ok::<(Segment, Vec<(i32, i64)>), TierError>((segment, epochs))
@@ -487,7 +491,7 @@ impl Keeper {
     async fn begin_tiering(&mut self) -> Result<(), TierError> {
         if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;
-            self.log.show(self.leader_epoch, self.manifest()?);
+            self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
         // The volume may have been unmounted while the manifest was written.
         self.log.archive.verify_prefix().await?;
@@ -537,7 +541,10 @@ impl Keeper {
             .map(|id| (id, if id.first_offset < lost_below { aside_ms } else { delete_at_ms(policy) }))
             .collect();
         if left.iter().any(|(id, _)| id.first_offset < lost_below) {
-            error!(partition = %folder, start = lost_below, "found objects below the log start that no manifest lists; deleting them in a week");
+            error!(
+                partition = %folder, start = lost_below,
+                "found objects below the log start that no manifest lists; deleting them in a week"
+            );
         }
         self.change(|next| next.retired.extend(&left)).await?;
         if !left.is_empty() {
@@ -553,7 +560,7 @@ impl Keeper {
     async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
         let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
-        let due: Vec<_> = due.map(|(id, _)| *id).take(DELETES).collect();
+        let due: Vec<_> = due.map(|(id, _)| *id).take(MAX_DELETES_PER_ROUND).collect();
         if due.is_empty() {
             return Ok(false);
         }
@@ -576,7 +583,7 @@ impl Keeper {
         for place in &self.manifest()?.origins {
             let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
             match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {
-                Some((theirs, _)) => self.change(|next| next.borrow_anew(&theirs, place)).await?,
+                Some((theirs, _)) => self.change(|next| next.refresh_borrowed(&theirs, place)).await?,
                 None => return Err(TierError::Missing(format!("{}/{}", place.url, folder.manifest()))),
             }
         }

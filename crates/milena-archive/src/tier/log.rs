@@ -73,11 +73,11 @@ impl ArchivedLog {
     }
 
     /// Sets the callback that wakes waiting readers when more data may be available. Later calls do nothing.
-    pub fn on_news(&self, listener: impl Fn() + Send + Sync + 'static) {
+    pub fn set_reader_wakeup(&self, listener: impl Fn() + Send + Sync + 'static) {
         let _ = self.listener.set(Box::new(listener));
     }
 
-    pub(super) fn announce(&self) {
+    pub(super) fn wake_readers(&self) {
         if let Some(listener) = self.listener.get() {
             listener();
         }
@@ -88,9 +88,9 @@ impl ArchivedLog {
         self.shown.read().clone()
     }
 
-    pub(super) fn show(&self, leader_epoch: i32, manifest: Arc<Manifest>) {
+    pub(super) fn publish_to_readers(&self, leader_epoch: i32, manifest: Arc<Manifest>) {
         *self.shown.write() = Some((leader_epoch, manifest));
-        self.announce();
+        self.wake_readers();
     }
 
     /// Clears the cached state, which becomes stale once another broker leads.
@@ -132,7 +132,7 @@ impl ArchivedLog {
         self.trouble.lock().as_deref().cloned()
     }
 
-    pub(super) fn note_trouble(&self, error: Option<&TierError>) {
+    pub(super) fn set_last_error(&self, error: Option<&TierError>) {
         *self.trouble.lock() = error.cloned().map(Box::new);
     }
 

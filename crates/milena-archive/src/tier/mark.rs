@@ -13,7 +13,7 @@ use bytes::Bytes;
 use milena_records::Batches;
 use milena_storage::{AbortedTransaction, Log};
 
-use super::{ArchivedLog, LocalLog, TierError, aside, upload::Writer};
+use super::{ArchivedLog, LocalLog, TierError, run_blocking, upload::Writer};
 use crate::{
     catalog::{CutError, History},
     manifest::{Manifest, Segment},
@@ -201,7 +201,7 @@ impl Mark {
         if self.tail.is_empty() {
             return Ok((Vec::new(), open));
         }
-        let all = aside(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
+        let all = run_blocking(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
         let (aborted, later): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|one| one.last_offset < self.tail.end);
         // An abort marker that was written but not yet committed had already closed its transaction in the producer state.
@@ -238,7 +238,7 @@ impl Mark {
         let mut offset = open.iter().map(|(_, first)| *first).fold(end, i64::min).max(from);
         writer.add_from(&reader, from..offset).await?;
         while offset < end {
-            let read = aside(|| reader.read(offset, READ_BYTES, end, true))?;
+            let read = run_blocking(|| reader.read(offset, READ_BYTES, end, true))?;
             let Some((batches, next)) = empty_open_batches(&read.bytes, open)? else { break };
             writer.add(batches).await?;
             offset = next;

@@ -9,7 +9,7 @@ use crate::manifest::{Manifest, Segment};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
 /// Minimum number of small segments that is worth merging.
-const FEWEST_TO_MERGE: usize = 8;
+const MIN_SEGMENTS_TO_MERGE: usize = 8;
 /// Maximum size of a merged segment, in bytes.
 const MERGED_BYTES: u64 = 64 << 20;
 
@@ -190,9 +190,9 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     let is_alike = |one: &Segment, next: &Segment| {
         may_merge(one) && may_merge(next) && period(one.copied_ms) == period(next.copied_ms)
     };
-    let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= FEWEST_TO_MERGE);
+    let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= MIN_SEGMENTS_TO_MERGE);
     let mut groups = runs.flat_map(|run| group_to_clean(run, MERGED_BYTES.min(log.segment_bytes.into())));
-    groups.find(|group| group.len() >= FEWEST_TO_MERGE)
+    groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }
 
 /// Removes the segments of an earlier leader's partial baseline, so that the leader with this `log` uploads its own (rule 18).

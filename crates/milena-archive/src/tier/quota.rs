@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// Maximum sleep, which bounds the time until a changed rate takes effect.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 /// A rate limit shared by all partitions of a broker.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Quota {
         let began = Instant::now();
         let _turn = self.turn.lock().await;
         while let Some(pause) = self.try_take(bytes) {
-            sleep(pause.min(LONGEST_PAUSE)).await;
+            sleep(pause.min(MAX_SLEEP)).await;
         }
         began.elapsed()
     }

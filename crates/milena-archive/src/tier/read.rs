@@ -17,10 +17,9 @@ use tracing::{debug, error};
 use super::{
     Archive, ArchivedLog, TierError,
     archive::Object,
-    aside,
-    cache::{CachedChunk, Found, Slots},
+    cache::{CachedChunk, Lookup, Slots},
     object::{Chunk, Index},
-    to_u64,
+    run_blocking, to_u64,
 };
 use crate::{
     buffers,
@@ -29,7 +28,7 @@ use crate::{
 };
 
 /// Number of chunks prefetched for a sequential reader.
-const AHEAD: usize = 8;
+const PREFETCH_CHUNKS: usize = 8;
 /// Delay before a failed load is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay before a corrupt object is read again.
@@ -40,7 +39,7 @@ static NO_CHANGES: LazyLock<Arc<AtomicU64>> = LazyLock::new(Arc::default);
 
 /// The parameters of a read from the bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub struct ReadRequest {
     /// The first offset.
     pub offset: i64,
     /// The exclusive upper bound for offsets.
@@ -67,7 +66,7 @@ impl ArchivedLog {
     ///
     /// # Errors
     /// An object is missing or damaged, or the cache cannot be used.
-    pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: Wanted) -> Result<Located, TierError> {
+    pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: ReadRequest) -> Result<Located, TierError> {
         let segments = manifest.segments_from(wanted.offset);
         for (number, segment) in segments.iter().enumerate() {
             if segment.start >= wanted.up_to {
@@ -78,15 +77,15 @@ impl ArchivedLog {
             let Some((chunk, later)) = object.chunks(&index, wanted.offset).split_first() else { continue };
             let next = segments.get(number + 1..).unwrap_or_default();
             let cached = match self.archive.chunks.find((segment.id, chunk.position), chunk.bytes.into()) {
-                Found::Here(cached, is_first_read) => {
+                Lookup::Here(cached, is_first_read) => {
                     if is_first_read {
                         self.load_ahead(manifest, (&object, later), next);
                     }
                     cached
                 }
-                Found::Failed(error) => return Err(error),
-                Found::Loading => return Ok(Located::Later),
-                Found::ToLoad => {
+                Lookup::Failed(error) => return Err(error),
+                Lookup::Loading => return Ok(Located::Later),
+                Lookup::ToLoad => {
                     self.load_chunk(object, *chunk);
                     return Ok(Located::Later);
                 }
@@ -127,17 +126,18 @@ impl ArchivedLog {
     /// Returns the index of an object, or `None` while it is being loaded.
     fn find_index(self: &Arc<Self>, object: &Object) -> Result<Option<Arc<Index>>, TierError> {
         match self.archive.indexes.find(object.segment.id, object.segment.index_bytes.into()) {
-            Found::Here(index, _) => return Ok(Some(index)),
-            Found::Failed(error) => return Err(error),
-            Found::Loading => {}
-            Found::ToLoad => {
+            Lookup::Here(index, _) => return Ok(Some(index)),
+            Lookup::Failed(error) => return Err(error),
+            Lookup::Loading => {}
+            Lookup::ToLoad => {
                 let (log, object) = (self.clone(), object.clone());
                 threads::spawn(async move {
                     let read = async {
                         let _turn = log.archive.manifests.acquire().await;
                         log.archive.read_index(&object).await.map(|index| (index.memory(), index))
                     };
-                    log.keep(&log.archive.indexes, object.segment.id, &object.segment, read.await).await;
+                    log.store_loaded(&log.archive.indexes, object.segment.id, &object.segment, read.await)
+                        .await;
                 });
             }
         }
@@ -162,9 +162,9 @@ impl ArchivedLog {
             }
             most.saturating_sub(chunks.len())
         };
-        let mut left = load(object, chunks, AHEAD);
+        let mut left = load(object, chunks, PREFETCH_CHUNKS);
         // Indexes are prefetched further ahead than chunks.
-        let mut indexes = left + AHEAD / 2;
+        let mut indexes = left + PREFETCH_CHUNKS / 2;
         for segment in next {
             let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
             if let Ok(Some(index)) = self.find_index(&object) {
@@ -183,13 +183,19 @@ impl ArchivedLog {
         threads::spawn(async move {
             let loaded = log.archive.cache_chunk(&object, &chunk).await;
             let loaded = loaded.map(|cached| (u64::from(chunk.bytes), cached));
-            log.keep(&log.archive.chunks, (object.segment.id, chunk.position), &object.segment, loaded).await;
+            log.store_loaded(
+                &log.archive.chunks,
+                (object.segment.id, chunk.position),
+                &object.segment,
+                loaded,
+            )
+            .await;
         });
     }
 
     /// Caches a value loaded from `segment`, and wakes the readers. Until a failed load is retried, readers
     /// wait if the error is transient, and get the error otherwise.
-    async fn keep<K: Copy + Eq + Hash, V>(
+    async fn store_loaded<K: Copy + Eq + Hash, V>(
         &self,
         slots: &Slots<K, V>,
         key: K,
@@ -197,7 +203,7 @@ impl ArchivedLog {
         loaded: Result<(u64, V), TierError>,
     ) {
         match loaded {
-            Ok((bytes, value)) => aside(|| slots.put(key, value, bytes)),
+            Ok((bytes, value)) => run_blocking(|| slots.put(key, value, bytes)),
             Err(error) if self.note_missing(segment, &error) || matches!(error, TierError::Bucket(_)) => {
                 debug!(partition = %self.folder, %error, "failed to read tiered records; retrying");
                 sleep(RETRY_DELAY).await;
@@ -206,12 +212,12 @@ impl ArchivedLog {
             Err(error) => {
                 error!(partition = %self.folder, %error, "DAMAGE: tiered records are unreadable and cannot be served");
                 slots.put_failure(key, error);
-                self.announce();
+                self.wake_readers();
                 sleep(DAMAGE_RETRY_DELAY).await;
                 slots.remove(key);
             }
         }
-        self.announce();
+        self.wake_readers();
     }
 
     /// Returns whether the error means that an origin deleted a borrowed segment. If so, the keeper reloads
@@ -232,10 +238,10 @@ impl Archive {
         self.counters.fetch.count_wait(self.fetch_quota.take(chunk.bytes.into()).await);
         let batches = self.read_chunk(object, chunk).await?;
         let write = || CachedChunk::write(&self.limits.cache_dirs, &batches);
-        let written = aside(write).or_else(|_| {
+        let written = run_blocking(write).or_else(|_| {
             // The disk may be full.
             self.chunks.close_unused_for(Duration::ZERO);
-            aside(write)
+            run_blocking(write)
         });
         buffers::give_back(batches, self.limits.readers);
         written.map_err(cache_failed)

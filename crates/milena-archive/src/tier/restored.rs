@@ -7,14 +7,14 @@ use super::{Keeper, Origin, Policy, TierError, keeper::delete_at_ms};
 use crate::{
     catalog::History,
     layout::PartitionFolder,
-    manifest::{Manifest, Place, Segment},
+    manifest::{Manifest, OriginLocation, Segment},
 };
 
 /// Returns the first manifest of a partition that begins with the restore point `sequence` of `origin`.
 pub(super) async fn first_manifest(
     origin: &Origin,
     folder: PartitionFolder,
-    place: &Place,
+    place: &OriginLocation,
     sequence: u64,
 ) -> Result<Manifest, TierError> {
     let (history, _) = History::read(&origin.bucket, folder).await?;

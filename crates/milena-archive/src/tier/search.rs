@@ -9,8 +9,8 @@ use milena_storage::TimestampOffset;
 use super::{
     ArchivedLog, TierError,
     archive::Object,
-    aside,
     object::{Chunk, Index},
+    run_blocking,
 };
 use crate::manifest::{Manifest, Segment};
 
@@ -110,7 +110,7 @@ impl ArchivedLog {
         let _turn = self.archive.readers.acquire().await;
         let bytes = self.archive.read_served(object, chunk, offsets.start).await?;
         let mut flow = ControlFlow::Continue(());
-        aside(|| {
+        run_blocking(|| {
             let batches = Batches::new(&bytes).map_while(Result::ok);
             for batch in batches.filter(|batch| batch.corrected_header().max_timestamp >= time_ms) {
                 let leader_epoch = Some(batch.header.partition_leader_epoch).filter(|epoch| *epoch >= 0);

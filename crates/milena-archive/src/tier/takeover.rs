@@ -8,7 +8,7 @@ use std::ops::Range;
 use milena_records::Batches;
 use milena_storage::LogReader;
 
-use super::{CHUNK_BYTES, Keeper, Policy, TierError, aside, plan::Lineage};
+use super::{CHUNK_BYTES, Keeper, Policy, TierError, plan::Lineage, run_blocking};
 use crate::manifest::Manifest;
 
 impl Keeper {
@@ -32,7 +32,7 @@ impl Keeper {
             return Ok(Lineage::DiffersFrom(log.start));
         }
         if end <= start {
-            let may_drop_log = aside(|| has_expired(&self.local.reader(), policy))?;
+            let may_drop_log = run_blocking(|| has_expired(&self.local.reader(), policy))?;
             return match by_epochs {
                 Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.incomparable(
                     "the bucket starts after the log's end",
@@ -69,7 +69,7 @@ impl Keeper {
             let (object, index) = self.log.open(manifest, segment).await?;
             for chunk in object.chunks(&index, next) {
                 let stored = self.log.archive.read_served(&object, chunk, next).await?;
-                next = aside(|| match_batches(&reader, &stored, next..offsets.end))?;
+                next = run_blocking(|| match_batches(&reader, &stored, next..offsets.end))?;
                 if next >= offsets.end || next < chunk.end.min(segment.end) {
                     return Ok(next);
                 }

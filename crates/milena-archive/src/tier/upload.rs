@@ -6,9 +6,9 @@ use bytes::Bytes;
 use milena_storage::LogReader;
 
 use super::{
-    ArchivedLog, TierError, aside,
+    ArchivedLog, TierError,
     object::{CHUNK_BYTES, Index},
-    to_u64,
+    run_blocking, to_u64,
 };
 use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
 
@@ -45,7 +45,7 @@ impl<'a> Writer<'a> {
 
     /// Adds whole batches.
     pub(super) async fn add(&mut self, batches: Bytes) -> Result<(), TierError> {
-        if aside(|| self.note(&batches))?.is_some() {
+        if run_blocking(|| self.index_batches(&batches))?.is_some() {
             self.send(vec![batches]).await?;
         }
         Ok(())
@@ -53,7 +53,7 @@ impl<'a> Writer<'a> {
 
     /// Verifies whole batches and adds them to the index. Returns the offset after them, or `None` if there
     /// are none.
-    fn note(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
+    fn index_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
         let end = self.index.add_batches(batches);
         end.map_err(|error| TierError::Local(format!("cannot upload damaged records: {error}")))
     }
@@ -77,7 +77,7 @@ impl<'a> Writer<'a> {
             && (pieces.is_empty() || found.len <= room)
         {
             let piece = reader.read(offsets.start, found.len, offsets.end, true)?.bytes;
-            let Some(end) = self.note(&piece)? else { break };
+            let Some(end) = self.index_batches(&piece)? else { break };
             (offsets.start, room) = (end, room.saturating_sub(piece.len()));
             pieces.push(piece);
         }
@@ -91,14 +91,14 @@ impl<'a> Writer<'a> {
         mut offsets: Range<i64>,
     ) -> Result<(), TierError> {
         // Read these before the batches, because a concurrent compaction may remove both.
-        self.index.aborted = aside(|| reader.aborted(offsets.start, offsets.end))?;
+        self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         let epochs = reader.epochs();
         let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();
         let within =
             epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
         self.index.epochs = within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect();
         loop {
-            let pieces = aside(|| self.read_chunk(reader, &mut offsets))?;
+            let pieces = run_blocking(|| self.read_chunk(reader, &mut offsets))?;
             if pieces.is_empty() {
                 return Ok(());
             }

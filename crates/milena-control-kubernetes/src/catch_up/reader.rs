@@ -20,7 +20,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::version_of;
-use crate::{outage::causes, place::Place};
+use crate::{broker_identity::BrokerIdentity, outage::causes};
 
 /// Interval between rounds under sustained demand.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,7 +66,7 @@ pub struct Reader {
 
 impl Reader {
     /// Creates a reader that serves the requests in `queue`.
-    pub fn new(client: Client, place: &Place, queue: mpsc::UnboundedReceiver<Request>) -> Reader {
+    pub fn new(client: Client, place: &BrokerIdentity, queue: mpsc::UnboundedReceiver<Request>) -> Reader {
         let source = Source { client, namespace: place.namespace.clone(), cluster: place.cluster.clone() };
         Reader { source, queue }
     }

@@ -16,7 +16,7 @@ use milena_crds::{
 use milena_internal::Endpoint;
 use uuid::Uuid;
 
-use super::super::place::Place;
+use super::super::broker_identity::BrokerIdentity;
 
 /// Annotation of a broker's Lease: its bucket ownership tokens, separated by spaces (rule 22).
 const OWNER_TOKENS: &str = "milena.dev/owner-tokens";
@@ -26,9 +26,9 @@ pub const DURATION: Duration = Duration::from_secs(3);
 /// One incarnation of this broker: the data that distinguishes this process from others with the same broker
 /// ID.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct Incarnation {
     /// The broker's identity.
-    pub place: Place,
+    pub place: BrokerIdentity,
     /// Generation of the data directory.
     pub generation: Generation,
     /// `holderIdentity`: the pod name and a unique suffix.
@@ -87,7 +87,7 @@ pub enum Holder {
     },
 }
 
-impl Life {
+impl Incarnation {
     /// Returns who holds the Lease.
     pub fn holder(&self, lease: &Lease) -> Holder {
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or("");
@@ -173,7 +173,7 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
 }
 
 /// Returns whether the Lease was released, or the operator has marked its holder as dead (rule 7).
-pub fn says_gone(lease: &Lease) -> bool {
+pub fn is_holder_gone(lease: &Lease) -> bool {
     is_released(lease) || is_believed_dead(lease)
 }
 
@@ -201,7 +201,7 @@ fn is_believed_dead(lease: &Lease) -> bool {
 /// Returns the Lease's broker epoch if it is later than `last_epoch`, the last one recorded in the data
 /// directories. The directories then lack what that incarnation acknowledged. Returns `None` if they have no
 /// recorded epoch.
-pub fn later_life(lease: &Lease, last_epoch: i32) -> Option<i32> {
+pub fn later_incarnation(lease: &Lease, last_epoch: i32) -> Option<i32> {
     let epoch = epoch(lease);
     (last_epoch > 0 && epoch > last_epoch).then_some(epoch)
 }

@@ -9,7 +9,7 @@ use milena_storage::{
     LastIncarnation, LogDir, LogDirs, SnapshotRestore, StorageError, VolumeContinuity, WitnessCheck,
 };
 
-use super::record::{epoch, is_released, later_life};
+use super::record::{epoch, is_released, later_incarnation};
 
 /// Annotation of a broker's Lease: the broker epoch, the mark of its data directories, and the UID of the
 /// Lease.
@@ -19,7 +19,7 @@ const COUNTED_FROM: i64 = 1_767_225_600;
 
 /// The evidence that startup found in the data directories.
 #[derive(Clone, Copy, Debug)]
-pub struct Found {
+pub struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
     /// Whether the generation was already renewed because of a [`Snapshot`].
@@ -30,7 +30,7 @@ pub struct Found {
 /// The finding that the data may be stale and needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What is known about the incarnations since the snapshot.
+    /// The highest epoch, mark and count of unclean starts that later incarnations may have used.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -81,19 +81,19 @@ impl fmt::Display for Snapshot {
 
 /// The parsed mark annotation. It is valid only for the Lease's current epoch, because earlier releases do
 /// not update it.
-struct Noted {
+struct LeaseMark {
     mark: u64,
     /// Whether it was written to a Lease with another UID, which means that this Lease was restored from a
     /// backup.
     is_restored: bool,
 }
 
-impl Noted {
-    fn of(lease: &Lease) -> Option<Noted> {
+impl LeaseMark {
+    fn of(lease: &Lease) -> Option<LeaseMark> {
         let mut words = annotation(lease, MARK)?.split(' ');
         words.next()?.parse().ok().filter(|noted: &i32| *noted == epoch(lease))?;
         let mark = words.next()?.parse().ok()?;
-        Some(Noted {
+        Some(LeaseMark {
             mark,
             is_restored: words.next().is_some_and(|uid| Some(uid) != lease.metadata.uid.as_deref()),
         })
@@ -115,16 +115,16 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
     lease
 }
 
-impl Found {
+impl StartupEvidence {
     /// Collects the evidence from directories that have the given generation.
-    pub fn new(dirs: &LogDirs, generation: Generation) -> Found {
+    pub fn new(dirs: &LogDirs, generation: Generation) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
             // The process of an earlier release kept no witness, and an upgrade must not take a killed broker out of the ISR.
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
-        Found { last, generation, is_distrusted: dirs.were_restored(), witness }
+        StartupEvidence { last, generation, is_distrusted: dirs.were_restored(), witness }
     }
 
     /// Returns whether the witness shows that the data is complete.
@@ -146,10 +146,10 @@ impl Found {
     /// a new generation.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
-        let noted = lease.and_then(Noted::of);
+        let noted = lease.and_then(LeaseMark::of);
         let mark = noted.as_ref().map(|noted| noted.mark);
         let is_of_last_life = lease.is_some_and(|lease| epoch(lease) == last_epoch);
-        let later = lease.and_then(|lease| later_life(lease, last_epoch));
+        let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
         // A killed process may have raised its mark without reporting it.
@@ -220,14 +220,14 @@ mod tests {
     }
 
     /// Returns evidence with broker epoch 4 and mark 10.
-    fn found(clean: bool, whereabouts: VolumeContinuity) -> Found {
+    fn found(clean: bool, whereabouts: VolumeContinuity) -> StartupEvidence {
         let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
-        Found { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
+        StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
     /// Returns whether the data is certainly stale, and the count that the new generation must exceed.
-    fn judge(found: Found, lease: Option<&Lease>) -> Option<(bool, u32)> {
+    fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found
             .judge(lease, now)
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn data_goes_on_in_its_generation_only_where_something_shows_that_it_is_the_newest() {
+    fn data_keeps_its_generation_only_with_evidence_that_it_is_current() {
         let mut restored = lease(4, 10);
         restored.metadata.uid = Some("b".to_owned());
         let mut of_earlier_release = lease(3, 99);
@@ -285,15 +285,15 @@ mod tests {
             ("killed, in a re-created cluster", false, Missing, 7, None, Some(Unconfirmed)),
         ] {
             let generation = Generation { disk: 10, unclean_starts };
-            let found = Found { witness, generation, ..found(clean, Stayed) };
+            let found = StartupEvidence { witness, generation, ..found(clean, Stayed) };
             let snapshot = found.judge(lease, Timestamp::UNIX_EPOCH);
             assert_eq!(snapshot.map(|snapshot| snapshot.evidence), expected, "{case}");
         }
     }
 
     #[test]
-    fn a_doubt_is_acted_on_once_and_a_new_disk_has_none() {
-        let distrusted = Found { is_distrusted: true, ..found(false, Unknown) };
+    fn unconfirmed_data_is_reported_once_and_a_new_disk_never() {
+        let distrusted = StartupEvidence { is_distrusted: true, ..found(false, Unknown) };
         assert_eq!((judge(distrusted, None), judge(distrusted, Some(&lease(5, 0)))), (None, Some((true, 7))));
         let mut new = found(false, Unknown);
         new.last.epoch = 0;

@@ -22,7 +22,7 @@ use tokio::{sync::watch, time::sleep};
 use tracing::debug;
 
 use super::{
-    super::{lease::record, place::Place},
+    super::{broker_identity::BrokerIdentity, lease::record},
     Events, ObjectChange, events,
 };
 
@@ -30,7 +30,7 @@ use super::{
 const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns whether the cluster's operator marks dead brokers in a way that a watch without renewals receives.
-pub fn operator_judges(cluster: &KafkaCluster) -> bool {
+pub fn operator_detects_failures(cluster: &KafkaCluster) -> bool {
     // Earlier operators drop this condition with their first status update.
     members::are_known(cluster)
 }
@@ -40,25 +40,25 @@ pub fn operator_judges(cluster: &KafkaCluster) -> bool {
 pub struct Leases {
     api: Api<Guarded<Lease>>,
     of_cluster: String,
-    /// The last result of [`operator_judges`]; `None` before the first KafkaCluster event.
-    operator_judges: watch::Sender<Option<bool>>,
+    /// The last result of [`operator_detects_failures`]; `None` before the first KafkaCluster event.
+    operator_detects_failures: watch::Sender<Option<bool>>,
 }
 
 impl Leases {
     /// Creates the watcher for this broker's cluster.
-    pub fn new(client: &Client, place: &Place) -> Leases {
+    pub fn new(client: &Client, place: &BrokerIdentity) -> Leases {
         Leases {
             api: Api::namespaced(client.clone(), &place.namespace),
             of_cluster: format!("{}={}", names::CLUSTER, place.cluster),
-            operator_judges: watch::Sender::new(None),
+            operator_detects_failures: watch::Sender::new(None),
         }
     }
 
     /// Decides from the KafkaCluster whether renewals must be watched.
     pub fn note_cluster(&self, change: &ObjectChange<KafkaCluster>) {
-        self.operator_judges.send_if_modified(|before| {
+        self.operator_detects_failures.send_if_modified(|before| {
             let now = match change {
-                ObjectChange::Applied(cluster) => operator_judges(cluster),
+                ObjectChange::Applied(cluster) => operator_detects_failures(cluster),
                 _ => before.unwrap_or(false),
             };
             before.replace(now) != Some(now)
@@ -71,7 +71,7 @@ impl Leases {
     }
 
     async fn begin(self) -> Events<Lease> {
-        let mut judges = self.operator_judges.subscribe();
+        let mut judges = self.operator_detects_failures.subscribe();
         let now = judges.wait_for(Option::is_some).await.ok().and_then(|now| *now);
         let is_over = async move {
             // The sender lives as long as the watches.
@@ -103,7 +103,7 @@ impl Leases {
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()
             }
             // The Lease only got the renewal label. If it was really deleted, its broker re-creates it.
-            Ok(Event::Delete(Guarded(Ok(lease)))) if !record::says_gone(&lease) => Vec::new(),
+            Ok(Event::Delete(Guarded(Ok(lease)))) if !record::is_holder_gone(&lease) => Vec::new(),
             event => vec![event],
         }
     }

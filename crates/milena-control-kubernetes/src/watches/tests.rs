@@ -17,7 +17,7 @@ fn seen<K>(objects: &mut Objects<K>, events: Vec<Event<Guarded<K>>>) -> Vec<Stri
 where
     K: Resource<DynamicType = ()>,
 {
-    events.into_iter().flat_map(|event| objects.changes_by(Ok(event))).map(show).collect()
+    events.into_iter().flat_map(|event| objects.apply_event(Ok(event))).map(show).collect()
 }
 
 fn show<K: Resource<DynamicType = ()>>(change: ObjectChange<K>) -> String {
@@ -37,14 +37,14 @@ fn topic(name: &str) -> Guarded<KafkaTopic> {
 }
 
 #[test]
-fn what_goes_with_its_definition_stays_as_it_was() {
+fn objects_deleted_with_their_crd_keep_their_state() {
     let mut objects = Objects::new();
     let first =
         vec![Event::Init, Event::InitApply(topic("a")), Event::InitApply(topic("b")), Event::InitDone];
     assert_eq!(seen(&mut objects, first), ["applied a", "applied b", "listed"]);
     assert!(seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b"))]).is_empty());
-    assert!(objects.settle(None).is_empty() && objects.doubted_until.is_some(), "the check is repeated");
-    assert!(objects.settle(Some(false)).is_empty() && objects.doubted_until.is_none());
+    assert!(objects.settle(None).is_empty() && objects.crd_check_at.is_some(), "the check is repeated");
+    assert!(objects.settle(Some(false)).is_empty() && objects.crd_check_at.is_none());
     // The CRD is back, and so is one of the objects.
     let again = vec![Event::Init, Event::InitApply(topic("a")), Event::InitDone];
     assert_eq!(seen(&mut objects, again), ["applied a", "listed"]);
@@ -55,7 +55,7 @@ fn what_goes_with_its_definition_stays_as_it_was() {
 }
 
 #[test]
-fn a_new_list_shows_what_went_while_the_watch_was_broken() {
+fn a_relist_reports_missed_deletions() {
     let mut objects = Objects::new();
     let first = vec![
         Event::Init,
@@ -90,7 +90,7 @@ fn a_version_is_reached_after_its_change_and_after_the_end_of_a_list() {
 }
 
 #[test]
-fn an_object_that_cannot_be_read_is_left_out_alone() {
+fn an_unreadable_object_does_not_affect_others() {
     let mut objects = Objects::new();
     let list =
         vec![Event::Init, Event::InitApply(unreadable("a")), Event::InitApply(lease("b")), Event::InitDone];

@@ -12,7 +12,7 @@ use super::node::{FOLDER, Node, batch, marker, policy, settle};
 use crate::{
     bucket::Bucket,
     manifest::Manifest,
-    tier::{CHUNK_BYTES, Keeper, LocalLog, Located, Origin, TierError, Wanted, plan},
+    tier::{CHUNK_BYTES, Keeper, LocalLog, Located, Origin, ReadRequest, TierError, plan},
 };
 
 /// Returns a leader with `segments` sealed segments of 2 records each. A record's timestamp is its offset,
@@ -144,7 +144,7 @@ async fn a_copy_reads_in_place_and_follows_what_its_origin_compacts() {
 }
 
 #[tokio::test]
-async fn a_moment_ends_with_what_was_copied_by_then() {
+async fn end_at_includes_only_segments_uploaded_by_then() {
     let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 1);
     settle(&mut keeper, &policy()).await;
     fill(&node, 1);
@@ -153,7 +153,7 @@ async fn a_moment_ends_with_what_was_copied_by_then() {
 }
 
 #[tokio::test]
-async fn a_new_replica_learns_the_producers_of_before_its_start() {
+async fn a_new_replica_loads_producer_state_from_the_bucket() {
     let bucket = Bucket::in_memory();
     let (node, mut keeper) = filled(&bucket, 0, 0);
     node.append(&batch(0, b"k", Some(b"v"), Some(7)));
@@ -176,7 +176,7 @@ async fn a_new_replica_learns_the_producers_of_before_its_start() {
 }
 
 #[tokio::test]
-async fn small_segments_are_merged_once_no_moment_needs_them() {
+async fn small_segments_are_merged_once_no_restore_point_needs_them() {
     let bucket = Bucket::in_memory();
     let (node, mut keeper) = filled(&bucket, 0, 4);
     for _ in 0..2 {
@@ -212,7 +212,7 @@ async fn chunks_are_read_ahead_once_and_the_cache_stays_within_its_bounds() {
     let node = large(&Bucket::in_memory(), 12).await;
     let archive = &node.archived.archive;
     archive.set_cache_bytes(8 * CHUNK_BYTES as u64);
-    let wanted = Wanted { offset: 0, up_to: 48, max_bytes: 1, whole_batch: true };
+    let wanted = ReadRequest { offset: 0, up_to: 48, max_bytes: 1, whole_batch: true };
     while matches!(node.archived.locate(&node.manifest().unwrap(), wanted).unwrap(), Located::Later) {
         tokio::task::yield_now().await;
     }
@@ -239,7 +239,7 @@ async fn batches_of_any_size_fill_their_chunks() {
 }
 
 #[tokio::test]
-async fn the_number_of_copies_changes_while_some_are_under_way() {
+async fn upload_concurrency_can_change_during_uploads() {
     let archive = filled(&Bucket::in_memory(), 0, 0).0.archived.archive.clone();
     archive.set_copiers(5);
     let under_way = archive.copiers.try_acquire_many(4).unwrap();
@@ -420,7 +420,7 @@ async fn a_log_without_remote_state_is_tiered_and_notices_a_missing_manifest() {
 }
 
 #[test]
-fn a_segment_waits_as_long_as_the_topic_asks() {
+fn uploads_respect_the_copy_lag() {
     let sealed = |end| SealedSegment { end, bytes: 100, written_ms: 0, newest_ms: 0 };
     for (copy_lag_ms, copy_lag_bytes, stable_end, is_due) in [
         (0, -1, 5, true),

@@ -16,7 +16,7 @@ use crate::{
     bucket::Bucket,
     layout::PartitionFolder,
     manifest::Manifest,
-    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, RemoteTracker, Wanted},
+    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, ReadRequest, RemoteTracker},
 };
 
 pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
@@ -68,7 +68,7 @@ pub fn marker(time_ms: i64, producer: i64, commit: bool) -> Bytes {
 pub struct Node {
     pub log: Mutex<Log>,
     pub archived: Arc<ArchivedLog>,
-    /// The leader epoch in which it believes that it leads.
+    /// The leader epoch in which it acts as leader.
     pub epoch: AtomicI32,
     pub high_watermark: AtomicI64,
     pub remote: Mutex<RemoteTracker>,
@@ -172,7 +172,7 @@ impl Node {
                 let aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect();
                 (reader.read(offset, max_bytes, up_to, true).unwrap().bytes, aborted)
             } else {
-                let wanted = Wanted { offset, up_to, max_bytes, whole_batch: true };
+                let wanted = ReadRequest { offset, up_to, max_bytes, whole_batch: true };
                 match self.archived.locate(&self.manifest().unwrap(), wanted).unwrap() {
                     Located::Records(slice, aborted) => (slice.read().unwrap().unwrap(), aborted),
                     Located::Beyond => {

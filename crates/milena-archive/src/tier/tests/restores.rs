@@ -22,8 +22,8 @@ use super::node::{FOLLOWS, Node, Record, batch, marker, policy, settle};
 use crate::{
     bucket::{Bucket, Faults},
     catalog::{
-        Beginning, Catalog, CatalogTopic, Cluster, ClusterMetadata, Committed, CutError, Filter,
-        GroupOffsets, History, RestorePoints, forget_topic_deletion, list_moments, record_topic_deletion,
+        Catalog, CatalogTopic, Cluster, ClusterMetadata, Committed, CutError, Filter, GroupOffsets, History,
+        RestorePlan, RestorePoints, forget_topic_deletion, list_restore_points, record_topic_deletion,
     },
     layout::{PartitionFolder, topic_folder},
     tier::{ArchivedLog, Bounds, Keeper, LocalLog as _, Mark, Origin, Policy, Scope, plan::DAY_MS},
@@ -391,7 +391,7 @@ impl Restored {
     async fn new(origin: &Bucket, time_ms: i64, copies_borrowed: bool) -> Restored {
         let catalog = Catalog::read(origin, time_ms).await.unwrap();
         let topics = catalog.choose(Filter::default()).unwrap();
-        let mut beginning = Beginning { catalog_ms: time_ms, topics, ..Beginning::default() };
+        let mut beginning = RestorePlan { catalog_ms: time_ms, topics, ..RestorePlan::default() };
         beginning.verify(&catalog, origin).await.unwrap();
         assert_eq!(beginning.warnings, Vec::<String>::new());
         let own = origin.at(&format!("s3://memory/restored-{}", Uuid::new_v4()).parse().unwrap()).unwrap();
@@ -519,7 +519,7 @@ impl Simulation {
 
             let mut world = self.world.lock().await;
             world.faults.set_percent(0);
-            let times = list_moments(&bucket).await.unwrap();
+            let times = list_restore_points(&bucket).await.unwrap();
             if times.is_empty() || round % 2 == 0 {
                 continue;
             }
@@ -551,7 +551,9 @@ impl Simulation {
         self.expire(points, 0).await.unwrap();
         let mut world = self.world.lock().await;
         let bucket = world.bucket.clone();
-        let [time_ms] = list_moments(&bucket).await.unwrap()[..] else { panic!("restore points remain") };
+        let [time_ms] = list_restore_points(&bucket).await.unwrap()[..] else {
+            panic!("restore points remain")
+        };
         let last = Catalog::read(&bucket, time_ms).await.unwrap();
         if !last.topics.contains_key("doomed") {
             assert_eq!(bucket.list(&topic_folder(folder(DOOMED).topic_id)).await.unwrap(), []);

@@ -2,9 +2,9 @@ use milena_crds::names;
 
 use super::*;
 
-fn life(identity: &str) -> Life {
-    Life {
-        place: Place {
+fn life(identity: &str) -> Incarnation {
+    Incarnation {
+        place: BrokerIdentity {
             cluster: "demo".into(),
             namespace: "kafka".into(),
             pod: "demo-1".into(),
@@ -35,7 +35,7 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn a_lease_names_the_process_its_place_and_its_log() {
+fn a_lease_has_the_holder_address_and_log_generation() {
     let lease = life("demo-1/a").first(1, owner(), Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&lease, names::ENDPOINT), Some("demo-broker-1.kafka.svc:9092"));
     assert_eq!(annotation(&lease, names::POD_IP), Some("10.0.0.7"));
@@ -50,7 +50,7 @@ fn a_lease_names_the_process_its_place_and_its_log() {
 }
 
 #[test]
-fn a_renewal_changes_the_time_alone() {
+fn a_renewal_changes_only_the_renew_time() {
     let life = life("demo-1/a");
     let first = life.first(4, owner(), Timestamp::UNIX_EPOCH);
     let later = Timestamp::from_second(1).unwrap();
@@ -60,7 +60,7 @@ fn a_renewal_changes_the_time_alone() {
 }
 
 #[test]
-fn a_new_life_takes_over_with_a_higher_epoch_and_without_old_annotations() {
+fn a_new_incarnation_raises_the_epoch_and_drops_old_annotations() {
     let (old, new) = (life("demo-1/a"), life("demo-1/b"));
     let mut draining =
         old.renewed(old.first(4, owner(), Timestamp::UNIX_EPOCH), 4, &leaving(), Timestamp::UNIX_EPOCH);
@@ -107,7 +107,7 @@ fn a_lease_names_what_its_broker_cannot_serve() {
 }
 
 #[test]
-fn a_lease_tells_what_moves_lack_while_something_moves() {
+fn a_lease_reports_remaining_bytes_during_a_reassignment() {
     let life = life("demo-1/a");
     let report = LeaseReport { to_send: 7, ..LeaseReport::default() };
     let moving =
@@ -118,7 +118,7 @@ fn a_lease_tells_what_moves_lack_while_something_moves() {
 }
 
 #[test]
-fn a_renewal_takes_away_that_its_broker_is_believed_dead() {
+fn a_renewal_clears_the_dead_mark() {
     let life = life("demo-1/a");
     let mut lease = life.first(4, owner(), Timestamp::UNIX_EPOCH);
     assert!(!is_believed_dead(&lease));
@@ -128,19 +128,19 @@ fn a_renewal_takes_away_that_its_broker_is_believed_dead() {
 }
 
 #[test]
-fn directories_that_a_later_life_did_not_have_are_told_by_the_epoch() {
+fn stale_directories_are_detected_by_the_broker_epoch() {
     let lease = life("demo-1/a").first(4, owner(), Timestamp::UNIX_EPOCH);
-    assert_eq!(later_life(&lease, 4), None, "the last incarnation used these directories");
-    assert_eq!(later_life(&lease, 3), Some(4));
-    assert_eq!(later_life(&lease, 5), None, "etcd was restored");
-    assert_eq!(later_life(&lease, 0), None, "a new disk has another id");
+    assert_eq!(later_incarnation(&lease, 4), None, "the last incarnation used these directories");
+    assert_eq!(later_incarnation(&lease, 3), Some(4));
+    assert_eq!(later_incarnation(&lease, 5), None, "etcd was restored");
+    assert_eq!(later_incarnation(&lease, 0), None, "a new disk has another id");
 }
 
 #[test]
-fn only_a_write_without_news_is_labelled_as_a_renewal() {
+fn only_an_unchanged_lease_is_labeled_as_a_renewal() {
     let (me, now, serving) = (life("demo-1/a"), Timestamp::UNIX_EPOCH, LeaseReport::default());
     let first = me.first(1, owner(), now);
-    let write = |life: &Life, before: &Lease, report: &LeaseReport| {
+    let write = |life: &Incarnation, before: &Lease, report: &LeaseReport| {
         let mut lease = life.renewed(before.clone(), 1, report, now);
         label_renewal(&mut lease, before, first.annotations());
         lease
@@ -159,5 +159,8 @@ fn only_a_write_without_news_is_labelled_as_a_renewal() {
     };
     assert!(!is_renewal(write(&me, &noted(&renewed, names::ZONE), &serving)), "no broker has seen that");
     assert!(is_renewal(write(&me, &noted(&first, names::ZONE), &serving)), "all brokers have seen that");
-    assert!(!is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)), "the broker is alive after all");
+    assert!(
+        !is_renewal(write(&me, &noted(&first, names::BELIEVED_DEAD), &serving)),
+        "the broker is alive after all"
+    );
 }

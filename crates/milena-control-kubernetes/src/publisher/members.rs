@@ -12,7 +12,7 @@ use milena_crds::names;
 use milena_internal::introduction::{members, members::Registration};
 
 use super::super::{
-    place::Place,
+    broker_identity::BrokerIdentity,
     watches::{Change, ObjectChange},
 };
 
@@ -20,7 +20,7 @@ type Brokers = OrdMap<i32, BrokerInfo>;
 
 /// The cluster's members, as last seen.
 pub struct Members {
-    place: Place,
+    place: BrokerIdentity,
     /// Whether the KafkaCluster reports that the members are known.
     are_known: bool,
     /// The content of the members object; `None` until it has been seen.
@@ -31,7 +31,7 @@ pub struct Members {
 
 impl Members {
     /// Creates an empty member list for this broker's cluster.
-    pub fn new(place: Place) -> Members {
+    pub fn new(place: BrokerIdentity) -> Members {
         Members { place, are_known: false, named: None, shown: None }
     }
 
@@ -136,7 +136,14 @@ mod tests {
     fn members() -> Members {
         let (cluster, namespace) = ("demo".to_owned(), "kafka".to_owned());
         let pod_ip = Some("10.0.0.5".to_owned());
-        Members::new(Place { cluster, namespace, pod: "demo-0".to_owned(), broker: 0, pod_ip, rack: None })
+        Members::new(BrokerIdentity {
+            cluster,
+            namespace,
+            pod: "demo-0".to_owned(),
+            broker: 0,
+            pod_ip,
+            rack: None,
+        })
     }
 
     fn set_known(members: &mut Members, status: &str) {
@@ -163,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_makes_no_broker_once_members_are_known() {
+    fn unregistered_brokers_are_ignored_once_members_are_known() {
         let mut members = members();
         let seen = image(&[(0, told('0')), (1, told('1')), (2, told('2')), (3, told('3'))]);
         let registered = [
@@ -178,7 +185,11 @@ mod tests {
         );
         set_known(&mut members, "True");
         let shown = members.confirm(seen.clone());
-        assert_eq!(shown.brokers.keys().copied().collect::<Vec<_>>(), [0, 1, 2], "broker 3 is not registered");
+        assert_eq!(
+            shown.brokers.keys().copied().collect::<Vec<_>>(),
+            [0, 1, 2],
+            "broker 3 is not registered"
+        );
         let known = |id: i32| {
             let BrokerInfo { host, port, pod_ip, internal, operator, .. } = &shown.brokers[&id];
             assert_eq!((operator, port), (&Some(key('e')), &if id == 0 { 1 } else { 9092 }));
@@ -205,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_registers_in_each_life_and_not_in_a_former_one() {
+    fn a_broker_registers_once_per_incarnation_unless_superseded() {
         let mut members = members();
         let seen = image(&[(0, told('0'))]);
         assert_eq!(members.unwritten(&seen, 2), None, "there is no such object");

@@ -23,37 +23,37 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
+    broker_identity::BrokerIdentity,
     catch_up::Versions,
-    known_users::KnownUsers,
-    lease::{Registered, Reporter, left_behind, snapshots::Found},
-    memory::Memory,
-    picture::Picture,
-    place::Place,
-    plans::KnownPlans,
+    image_builder::ImageBuilder,
+    lease::{Registered, Reporter, read_previous_lease, snapshots::StartupEvidence},
+    metadata_cache::MetadataCache,
+    mirror_plans::MirrorPlanCache,
+    user_cache::UserCache,
     watches,
 };
 use members::Members;
 use registrar::Registrar;
 
 /// Time that startup waits for the API server before it falls back to the cached metadata.
-const FIRST_PICTURE_TIMEOUT: Duration = Duration::from_secs(2);
+const FIRST_IMAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between two images, so that a burst of changes is published as one.
-const MIN_PICTURE_INTERVAL: Duration = Duration::from_millis(10);
+const MIN_IMAGE_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of changes applied per iteration.
 const BATCH: usize = 1024;
 /// Delay before a failed write of the cache is retried.
-const REMEMBER_RETRY_DELAY: Duration = Duration::from_secs(1);
+const CACHE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The task that publishes the metadata images of one cluster.
-pub struct Follower {
+pub struct ImagePublisher {
     /// Builds images from watch events.
-    pub picture: Picture,
+    pub builder: ImageBuilder,
     /// The on-disk cache of the newest metadata.
-    pub memory: Memory,
+    pub memory: MetadataCache,
     /// The on-disk cache of users.
-    pub known_users: Option<KnownUsers>,
+    pub known_users: Option<UserCache>,
     /// The mirror plans in effect.
-    pub plans: KnownPlans,
+    pub plans: MirrorPlanCache,
     /// The channel on which images are published.
     pub images: watch::Sender<Arc<ClusterImage>>,
     /// How far each watch has been applied to the published image.
@@ -62,7 +62,7 @@ pub struct Follower {
     pub reporter: Reporter,
     /// What startup found on the volumes, if it could not be checked against the Lease because the API server
     /// was down.
-    pub unchecked: Option<Found>,
+    pub unchecked: Option<StartupEvidence>,
     /// Whether replicated partitions must wait until this process holds the Lease. Without a witness, only the Lease can tell
     /// a later start that this process has acknowledged records (rule 3).
     pub needs_lease: bool,
@@ -72,13 +72,13 @@ pub struct Follower {
     pub first: Option<oneshot::Sender<()>>,
 }
 
-impl Follower {
+impl ImagePublisher {
     /// Runs forever. `client` is for watches, and `writer` registers this broker as a cluster member.
     pub async fn run(
         mut self,
         client: Client,
         writer: Client,
-        place: Place,
+        place: BrokerIdentity,
         mut registered: watch::Receiver<Registered>,
     ) {
         let begun = Instant::now();
@@ -89,11 +89,11 @@ impl Follower {
         let mut seen: Option<Arc<ClusterImage>> = None;
         let (mut patient, mut registering, mut restores) = (true, true, 0);
         let behind = self.memory.behind();
-        let mut retry = interval(REMEMBER_RETRY_DELAY);
+        let mut retry = interval(CACHE_RETRY_DELAY);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let mut again = false;
-            let judgement = self.picture.next_judgement().saturating_sub(begun.elapsed());
+            let judgement = self.builder.next_liveness_check().saturating_sub(begun.elapsed());
             tokio::select! {
                 chunk = changes.next() => {
                     let Some(chunk) = chunk else { return };
@@ -101,19 +101,19 @@ impl Follower {
                     if gone_back != restores {
                         // Reset before any object of the new lists is applied.
                         (restores, seen) = (gone_back, None);
-                        self.picture.list_anew();
+                        self.builder.start_relist();
                     }
                     let now = begun.elapsed();
                     for change in chunk {
                         members.apply_change(&change);
-                        self.picture.apply_change(change, now);
+                        self.builder.apply_change(change, now);
                     }
                 }
                 () = sleep(judgement) => {}
                 _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
-                () = sleep_until((begun + FIRST_PICTURE_TIMEOUT).into()), if patient => {
+                () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
                     patient = false;
-                    self.go_by_memory(place.broker);
+                    self.publish_cached_image(place.broker);
                 }
                 changed = registered.changed(), if registering => {
                     let epoch = registered.borrow_and_update().epoch;
@@ -123,13 +123,13 @@ impl Follower {
                     registering = changed.is_ok();
                 }
             }
-            self.picture.judge_brokers(begun.elapsed());
-            if !self.picture.is_complete() {
+            self.builder.update_liveness(begun.elapsed());
+            if !self.builder.is_complete() {
                 continue;
             }
             // Newer states may name this generation for records that a snapshot lacks (rule 3).
             if let Some(found) = self.unchecked {
-                let Some(left) = left_behind(&client, &place).await else { continue };
+                let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
                     // The Lease thread reaches the same conclusion and ends this incarnation.
                     self.reporter.compared(self.memory.older(), restores);
@@ -137,7 +137,7 @@ impl Follower {
                 }
                 self.unchecked = None;
             }
-            let image = members.confirm(self.picture.image());
+            let image = members.confirm(self.builder.image());
             let epoch = life.borrow().epoch;
             if let Some(unwritten) = epoch.and_then(|epoch| members.unwritten(&image, epoch)) {
                 registrar.write(unwritten);
@@ -146,17 +146,17 @@ impl Follower {
             if has_changed {
                 let shown = block_in_place(|| self.memory.remember(&image));
                 self.reporter.compared(self.memory.older(), restores);
-                self.reporter.forget_deletions(|topic, uid| self.picture.is_leaving(topic, uid));
+                self.reporter.forget_deletions(|topic, uid| self.builder.is_leaving(topic, uid));
                 self.needs_lease &= epoch.is_none();
                 if self.waits_for_lease(&shown, place.broker) {
                     continue;
                 }
-                self.show(shown);
+                self.publish(shown);
                 seen = Some(image);
             }
-            self.versions.send_replace(self.picture.versions());
+            self.versions.send_replace(self.builder.versions());
             if has_changed {
-                sleep(MIN_PICTURE_INTERVAL).await;
+                sleep(MIN_IMAGE_INTERVAL).await;
             }
         }
     }
@@ -168,7 +168,7 @@ impl Follower {
     }
 
     /// Publishes the cached metadata, if there is any and no image has been published yet.
-    fn go_by_memory(&mut self, broker: i32) {
+    fn publish_cached_image(&mut self, broker: i32) {
         if self.first.is_none() {
             return;
         }
@@ -183,15 +183,15 @@ impl Follower {
                     topics = image.topics.len(),
                     "the API server is unreachable; starting from cached metadata"
                 );
-                let with_users = |known: &KnownUsers| Arc::new(known.add_to(&image));
-                self.show(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
+                let with_users = |known: &UserCache| Arc::new(known.add_to(&image));
+                self.publish(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
             }
             // The watches warn if the API server is down or keeps refusing them.
             None => info!("waiting for the API server: this broker has no usable cached metadata"),
         }
     }
 
-    fn show(&mut self, image: Arc<ClusterImage>) {
+    fn publish(&mut self, image: Arc<ClusterImage>) {
         let image = block_in_place(|| self.plans.admit(image));
         if let Some(first) = self.first.take() {
             info!(topics = image.topics.len(), brokers = image.brokers.len(), "loaded cluster metadata");

@@ -21,22 +21,22 @@ const COPIES: usize = 2;
 
 /// A possible location of a cache file.
 #[derive(Debug)]
-pub struct Home {
+pub struct CacheLocation {
     file: PathBuf,
     /// The log directory that contains the file; `None` for a standalone file.
     dir: Option<Arc<LogDir>>,
 }
 
-impl Home {
+impl CacheLocation {
     /// Returns the location of a standalone file.
     #[cfg(any(test, feature = "fuzzing"))]
-    pub fn file(file: PathBuf) -> Home {
-        Home { file, dir: None }
+    pub fn file(file: PathBuf) -> CacheLocation {
+        CacheLocation { file, dir: None }
     }
 
     /// Returns one location per online log directory.
-    pub fn in_all(dirs: &LogDirs) -> Vec<Home> {
-        let home = |dir: &Arc<LogDir>| Home { file: dir.path().join(NAME), dir: Some(dir.clone()) };
+    pub fn in_all(dirs: &LogDirs) -> Vec<CacheLocation> {
+        let home = |dir: &Arc<LogDir>| CacheLocation { file: dir.path().join(NAME), dir: Some(dir.clone()) };
         dirs.in_service().map(home).collect()
     }
 
@@ -53,7 +53,7 @@ impl Home {
 }
 
 struct Copy {
-    home: Home,
+    home: CacheLocation,
     file: File,
     /// Whether the copy may lack a write, because it failed, was skipped, or is from a previous incarnation.
     stale: bool,
@@ -74,7 +74,10 @@ impl Copies {
     ///
     /// # Errors
     /// No copy is readable, or one has an unknown format.
-    pub fn open(homes: Vec<Home>, generation: Generation) -> Result<(Copies, Vec<Content>), FileError> {
+    pub fn open(
+        homes: Vec<CacheLocation>,
+        generation: Generation,
+    ) -> Result<(Copies, Vec<Content>), FileError> {
         let (mut copies, mut contents, mut refused) = (Vec::new(), Vec::new(), Vec::new());
         for home in homes {
             match File::open(home.file.clone(), generation) {
@@ -117,7 +120,7 @@ impl Copies {
                 copy.stale = true;
                 continue;
             }
-            let written = if copy.stale || copy.file.is_mostly_old() {
+            let written = if copy.stale || copy.file.needs_compaction() {
                 copy.file.replace(all().chain([number.clone()]))
             } else {
                 copy.file.append(&[records, std::slice::from_ref(&number)].concat(), durable)

@@ -42,7 +42,7 @@ pub struct KubernetesArgs {
 
 /// A broker's identity in its cluster, which is fixed for the lifetime of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct BrokerIdentity {
     /// Name of the KafkaCluster.
     pub cluster: String,
     /// Namespace of the KafkaCluster.
@@ -57,12 +57,12 @@ pub struct Place {
     pub rack: Option<String>,
 }
 
-impl Place {
+impl BrokerIdentity {
     /// Reads what the operator put into the container's environment.
     ///
     /// # Errors
     /// A variable is missing or invalid. The message names it.
-    pub fn from_args(args: &KubernetesArgs) -> Result<Place, String> {
+    pub fn from_args(args: &KubernetesArgs) -> Result<BrokerIdentity, String> {
         let given = |value: &Option<String>| value.clone().filter(|text| !text.is_empty());
         let needed = |value: &Option<String>, variable: &str| {
             given(value).ok_or_else(|| {
@@ -78,7 +78,14 @@ impl Place {
             format!("MILENA_POD_NAME is '{pod}'; expected '{cluster}-' followed by the broker ID")
         })?;
         let pod = names::lease(&cluster, broker);
-        Ok(Place { cluster, namespace, pod, broker, pod_ip: given(&args.pod_ip), rack: given(&args.rack) })
+        Ok(BrokerIdentity {
+            cluster,
+            namespace,
+            pod,
+            broker,
+            pod_ip: given(&args.pod_ip),
+            rack: given(&args.rack),
+        })
     }
 
     /// Returns the host name that is advertised to clients.
@@ -136,16 +143,16 @@ mod tests {
 
     #[test]
     fn a_pod_has_its_number_in_its_name() {
-        let place = Place::from_args(&args("demo-12")).unwrap();
+        let place = BrokerIdentity::from_args(&args("demo-12")).unwrap();
         assert_eq!((place.broker, place.rack.as_deref()), (12, None));
         assert_eq!(place.host(), "demo-broker-12.kafka.svc");
     }
 
     #[test]
-    fn what_is_missing_or_strange_is_named() {
-        assert!(Place::from_args(&args("other-1")).unwrap_err().contains("other-1"));
-        assert!(Place::from_args(&args("demo-01")).is_err());
-        let nameless = KubernetesArgs { pod_name: None, ..args("demo-0") };
-        assert!(Place::from_args(&nameless).unwrap_err().contains("MILENA_POD_NAME"));
+    fn errors_name_the_missing_or_invalid_variable() {
+        assert!(BrokerIdentity::from_args(&args("other-1")).unwrap_err().contains("other-1"));
+        assert!(BrokerIdentity::from_args(&args("demo-01")).is_err());
+        let missing_uid = KubernetesArgs { pod_name: None, ..args("demo-0") };
+        assert!(BrokerIdentity::from_args(&missing_uid).unwrap_err().contains("MILENA_POD_NAME"));
     }
 }

@@ -61,16 +61,16 @@ fn image(topics: &[Arc<Topic>]) -> ClusterImage {
     image
 }
 
-fn open(dir: &TempDir) -> Memory {
+fn open(dir: &TempDir) -> MetadataCache {
     at(dir.path().join("memory")).unwrap()
 }
 
-fn at(path: PathBuf) -> Result<Memory, FileError> {
-    Memory::open(vec![Home::file(path)], 0, GENERATION)
+fn at(path: PathBuf) -> Result<MetadataCache, FileError> {
+    MetadataCache::open(vec![CacheLocation::file(path)], 0, GENERATION)
 }
 
 #[test]
-fn a_new_life_knows_what_the_last_one_saw() {
+fn the_cache_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     assert!(memory.resume().is_none());
@@ -100,7 +100,7 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     let topics = [topic(1, "a", &[Some(state(4, 4))]), topic(2, "b", &[Some(elsewhere)])];
     let mut memory = open(&dir);
     memory.remember(&image(&topics));
-    let missing = |memory: &Memory| {
+    let missing = |memory: &MetadataCache| {
         let mut all: Vec<_> = memory.shared().load().missing().cloned().collect();
         all.sort_by_key(|topic| topic.id);
         all
@@ -151,12 +151,13 @@ fn a_soft_deletion_is_remembered_until_the_topic_returns_or_the_volumes_move() {
 }
 
 #[test]
-fn a_log_that_may_have_lost_records_resumes_nothing() {
+fn a_new_log_generation_cannot_start_from_the_cache() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     memory.remember_epoch(7);
     memory.remember(&image(&[topic(1, "a", &[Some(state(4, 4))])]));
-    let mut again = Memory::open(vec![Home::file(dir.path().join("memory"))], 0, LOST).unwrap();
+    let mut again =
+        MetadataCache::open(vec![CacheLocation::file(dir.path().join("memory"))], 0, LOST).unwrap();
     assert!(again.resume().is_none());
     assert_eq!(again.broker_epoch(), 7);
     // The cached epochs are still enforced.
@@ -183,7 +184,7 @@ fn an_older_state_is_not_acted_on_until_a_newer_one_comes() {
 }
 
 #[test]
-fn what_is_older_is_told_until_a_newer_state_comes() {
+fn stale_states_are_reported_until_a_newer_state_arrives() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     let id = Uuid::from_u128(1);
@@ -209,11 +210,11 @@ fn what_is_older_is_told_until_a_newer_state_comes() {
 }
 
 #[test]
-fn what_a_backup_lacks_is_remembered_until_its_deletion_is_recorded() {
+fn topics_missing_from_a_backup_stay_cached_until_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     let id = Uuid::from_u128(1);
-    let of = |memory: &Memory, partition| {
+    let of = |memory: &MetadataCache, partition| {
         memory.shared().load().state(&PartitionKey { topic_id: id, partition }).cloned()
     };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(2, 2))])]));
@@ -242,7 +243,7 @@ fn what_a_backup_lacks_is_remembered_until_its_deletion_is_recorded() {
 }
 
 #[test]
-fn a_topic_made_anew_under_an_old_name_begins_anew() {
+fn a_recreated_topic_does_not_inherit_cached_states() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
@@ -252,7 +253,7 @@ fn a_topic_made_anew_under_an_old_name_begins_anew() {
 }
 
 #[test]
-fn the_file_stays_in_proportion_to_what_is_known() {
+fn the_file_is_compacted() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     for epoch in 0..600 {
@@ -272,7 +273,7 @@ fn elsewhere(number: u128, name: &str, leader_epoch: i32) -> Arc<Topic> {
 }
 
 #[test]
-fn what_cannot_be_written_is_not_acted_on_until_it_can() {
+fn a_state_is_published_only_after_it_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("gone").join("memory");
     let mut memory = at(path.clone()).unwrap();
@@ -292,7 +293,7 @@ fn what_cannot_be_written_is_not_acted_on_until_it_can() {
 }
 
 #[test]
-fn a_file_that_fails_holds_this_brokers_partitions_where_they_are() {
+fn a_failed_write_freezes_this_brokers_partitions() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     let first = image(&[topic(1, "a", &[Some(state(1, 1)), Some(state(5, 5))]), elsewhere(2, "b", 1)]);
@@ -322,7 +323,7 @@ fn a_file_that_fails_holds_this_brokers_partitions_where_they_are() {
 }
 
 #[test]
-fn another_format_is_told_apart() {
+fn an_unknown_format_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("memory");
     let json = r#"{"version":2,"generation":"0000000a-0"}"#;
@@ -334,7 +335,7 @@ fn another_format_is_told_apart() {
 /// A mutated file is read as far as it is valid, or rejected with its path in the error, and can be written
 /// again.
 #[test]
-fn a_file_that_is_nearly_right_is_read_as_far_as_it_is() {
+fn a_mutated_file_is_read_as_far_as_it_is_valid() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("memory");
     let mut memory = open(&dir);
@@ -372,7 +373,7 @@ proptest! {
 
     /// Records before a torn tail are always recovered.
     #[test]
-    fn a_damaged_end_costs_the_end_alone(cut in 0usize..200, junk in proptest::collection::vec(any::<u8>(), 0..40)) {
+    fn a_torn_tail_loses_only_the_last_write(cut in 0usize..200, junk in proptest::collection::vec(any::<u8>(), 0..40)) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("memory");
         let mut memory = open(&dir);

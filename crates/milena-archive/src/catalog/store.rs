@@ -56,7 +56,10 @@ pub(super) fn time_of(name: &str) -> Option<i64> {
 fn parse_line<T: DeserializeOwned>(bytes: &[u8], line: usize, time_ms: i64) -> Result<T, BucketError> {
     let line = bytes.split(|byte| *byte == b'\n').nth(line).unwrap_or_default();
     serde_json::from_slice(line).map_err(|error| {
-        BucketError::Denied(format!("{} is damaged ({error}): choose another restore point", name_of(time_ms)))
+        BucketError::Denied(format!(
+            "{} is damaged ({error}): choose another restore point",
+            name_of(time_ms)
+        ))
     })
 }
 
@@ -117,7 +120,7 @@ pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Optio
 ///
 /// # Errors
 /// See [`BucketError`].
-pub async fn list_moments(bucket: &Bucket) -> Result<Vec<i64>, BucketError> {
+pub async fn list_restore_points(bucket: &Bucket) -> Result<Vec<i64>, BucketError> {
     Ok(bucket.list(FOLDER).await?.iter().filter_map(|entry| time_of(&entry.name)).collect())
 }
 
@@ -125,8 +128,8 @@ pub async fn list_moments(bucket: &Bucket) -> Result<Vec<i64>, BucketError> {
 ///
 /// # Errors
 /// See [`BucketError`]. [`BucketError::Denied`] if there is none.
-pub async fn find_moment(bucket: &Bucket, until_ms: Option<i64>) -> Result<i64, BucketError> {
-    let (all, url) = (list_moments(bucket).await?, bucket.location());
+pub async fn find_restore_point(bucket: &Bucket, until_ms: Option<i64>) -> Result<i64, BucketError> {
+    let (all, url) = (list_restore_points(bucket).await?, bucket.location());
     let found = all.iter().rfind(|time_ms| until_ms.is_none_or(|until_ms| **time_ms <= until_ms));
     found.copied().ok_or_else(|| {
         BucketError::Denied(match all.first() {
@@ -142,8 +145,12 @@ pub async fn find_moment(bucket: &Bucket, until_ms: Option<i64>) -> Result<i64, 
 ///
 /// # Errors
 /// See [`BucketError`].
-pub async fn delete_old_moments(bucket: &Bucket, now_ms: i64, retention_ms: i64) -> Result<(), BucketError> {
-    for time_ms in old_moments(&list_moments(bucket).await?, now_ms, retention_ms) {
+pub async fn delete_expired_restore_points(
+    bucket: &Bucket,
+    now_ms: i64,
+    retention_ms: i64,
+) -> Result<(), BucketError> {
+    for time_ms in expired_restore_points(&list_restore_points(bucket).await?, now_ms, retention_ms) {
         bucket.delete(&name_of(time_ms)).await?;
     }
     Ok(())
@@ -151,7 +158,7 @@ pub async fn delete_old_moments(bucket: &Bucket, now_ms: i64, retention_ms: i64)
 
 /// Returns the expired restore points. Within the retention, all of the last hour and the first of each earlier hour are kept.
 /// The newest is always kept.
-pub(super) fn old_moments(sorted: &[i64], now_ms: i64, retention_ms: i64) -> Vec<i64> {
+pub(super) fn expired_restore_points(sorted: &[i64], now_ms: i64, retention_ms: i64) -> Vec<i64> {
     let Some((_, earlier)) = sorted.split_last() else { return Vec::new() };
     let mut hours = BTreeSet::new();
     let mut stays = |time_ms: i64| {

@@ -11,13 +11,13 @@ const STATE: &str = "replicas=0 leader=0 leaderEpoch=1 partitionEpoch=1 isr=0.00
 
 /// The image builder of broker 0 in cluster `demo`, and its clock.
 struct Scene {
-    picture: Picture,
+    builder: ImageBuilder,
     now: Instant,
 }
 
 impl Scene {
     fn new() -> Scene {
-        let place = Place {
+        let place = BrokerIdentity {
             cluster: "demo".into(),
             namespace: "kafka".into(),
             pod: "demo-0".into(),
@@ -25,12 +25,12 @@ impl Scene {
             pod_ip: None,
             rack: None,
         };
-        let picture = Picture::new(place, endpoint('a'), Arc::default(), Arc::default());
-        Scene { picture, now: Instant::ZERO }
+        let builder = ImageBuilder::new(place, endpoint('a'), Arc::default(), Arc::default());
+        Scene { builder, now: Instant::ZERO }
     }
 
     fn take(&mut self, change: Change) {
-        self.picture.apply_change(change, self.now);
+        self.builder.apply_change(change, self.now);
     }
 
     fn renew(&mut self, broker: i32) {
@@ -44,18 +44,18 @@ impl Scene {
         for broker in renewing {
             self.renew(*broker);
         }
-        self.picture.judge_brokers(self.now);
+        self.builder.update_liveness(self.now);
     }
 
     fn alive(&mut self) -> Vec<i32> {
-        self.picture.judge_brokers(self.now);
-        let image = self.picture.image();
+        self.builder.update_liveness(self.now);
+        let image = self.builder.image();
         image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
     }
 
     fn shown(&mut self) -> Vec<i32> {
-        self.picture.judge_brokers(self.now);
-        self.picture.image().brokers.keys().copied().collect()
+        self.builder.update_liveness(self.now);
+        self.builder.image().brokers.keys().copied().collect()
     }
 
     fn wants(&mut self, brokers: i32) {
@@ -114,7 +114,7 @@ fn visible_after(scene: &mut Scene, object: &str, indexes: std::ops::Range<i32>)
     chunk.metadata.name = Some(object.to_owned());
     chunk.spec.partitions = indexes.map(|index| (format!("{ID}/{index}"), STATE.to_owned())).collect();
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(chunk))));
-    scene.picture.image().topic_by_id(ID.parse().unwrap()).map(|topic| topic.partition_count())
+    scene.builder.image().topic_by_id(ID.parse().unwrap()).map(|topic| topic.partition_count())
 }
 
 fn apply_topic(scene: &mut Scene, name: &str, in_spec: i32, in_status: i32) {
@@ -162,7 +162,7 @@ fn a_topic_stays_visible_while_it_grows() {
 }
 
 #[test]
-fn a_picture_is_complete_when_every_kind_was_listed() {
+fn the_image_is_complete_when_every_kind_was_listed() {
     let mut scene = Scene::new();
     let lists = [
         Change::Cluster(ObjectChange::Listed),
@@ -173,13 +173,13 @@ fn a_picture_is_complete_when_every_kind_was_listed() {
         Change::Credentials(ObjectChange::Listed),
     ];
     for list in lists {
-        assert!(!scene.picture.is_complete());
+        assert!(!scene.builder.is_complete());
         scene.take(list);
     }
-    assert!(scene.picture.is_complete());
+    assert!(scene.builder.is_complete());
     // A failed watch does not make the image incomplete again.
     scene.take(Change::Lease(ObjectChange::Broken));
-    assert!(scene.picture.is_complete());
+    assert!(scene.builder.is_complete());
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_broker_is_alive_while_its_lease_changes() {
 }
 
 #[test]
-fn no_broker_is_dead_because_the_api_server_is_away() {
+fn an_api_server_outage_marks_no_broker_dead() {
     let mut scene = Scene::new();
     for _ in 0..5 {
         scene.second(&[0, 1, 2]);
@@ -235,7 +235,7 @@ fn all_others_may_be_dead_while_this_broker_renews() {
 }
 
 #[test]
-fn a_released_lease_is_at_once_that_of_no_living_broker() {
+fn a_released_lease_marks_its_broker_dead_at_once() {
     let mut scene = Scene::new();
     scene.second(&[0, 1]);
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease(1, None, 7)))));
@@ -249,12 +249,12 @@ fn this_broker_is_always_there() {
     scene.renew(0);
     scene.take(Change::Lease(ObjectChange::Gone("demo-0".into())));
     assert_eq!(scene.alive(), [0]);
-    let image = scene.picture.image();
+    let image = scene.builder.image();
     assert_eq!(image.brokers[&0].host.as_deref(), Some("demo-broker-0.kafka.svc"));
 }
 
 #[test]
-fn brokers_that_were_scaled_away_go_once_they_are_dead() {
+fn scaled_down_brokers_are_removed_once_dead() {
     let mut scene = Scene::new();
     scene.wants(3);
     for _ in 0..3 {
@@ -271,7 +271,7 @@ fn brokers_that_were_scaled_away_go_once_they_are_dead() {
 }
 
 #[test]
-fn strangers_and_the_nameless_are_no_brokers() {
+fn foreign_leases_and_leases_without_an_endpoint_are_ignored() {
     let mut scene = Scene::new();
     let mut nowhere = lease(1, Some("holder"), 0);
     nowhere.metadata.annotations = None;
@@ -287,16 +287,16 @@ fn topics_come_and_go_with_their_objects() {
     let mut scene = Scene::new();
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID])))));
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", ID)))));
-    assert!(scene.picture.image().topic("orders").is_some());
+    assert!(scene.builder.image().topic("orders").is_some());
     // Re-created while the watch was down: the old topic is gone, and the new one has no partitions yet.
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", OTHER)))));
-    assert!(scene.picture.image().topic("orders").is_none());
+    assert!(scene.builder.image().topic("orders").is_none());
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID, OTHER])))));
-    let id = scene.picture.image().topic("orders").unwrap().id;
+    let id = scene.builder.image().topic("orders").unwrap().id;
     assert_eq!(id, Uuid::parse_str(OTHER).unwrap());
     scene.take(Change::Topic(ObjectChange::Gone("orders".into())));
-    assert!(scene.picture.image().topic("orders").is_none());
-    assert!(scene.picture.image().known.contains(&id), "its data stays");
+    assert!(scene.builder.image().topic("orders").is_none());
+    assert!(scene.builder.image().known.contains(&id), "its data stays");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
     cluster.metadata.uid = Some(ID.to_owned());
     cluster.annotations_mut().insert(names::CLUSTER_ID.to_owned(), "MkU3OEVBNTcwNTJENDM2Qg".to_owned());
     scene.take(Change::Cluster(ObjectChange::Applied(Box::new(cluster))));
-    assert_eq!(&*scene.picture.image().cluster_id, "MkU3OEVBNTcwNTJENDM2Qg");
+    assert_eq!(&*scene.builder.image().cluster_id, "MkU3OEVBNTcwNTJENDM2Qg");
 
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", ID)))));
     for (noted, acts) in [("earlier", false), (OTHER, true)] {
@@ -315,7 +315,7 @@ fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
         object.metadata.uid = Some(OTHER.to_owned());
         object.annotations_mut().insert(names::OWN_UID.to_owned(), noted.to_owned());
         scene.take(Change::Partitions(ObjectChange::Applied(Box::new(object))));
-        assert_eq!(scene.picture.image().topic("orders").unwrap().partition(0).is_some(), acts);
+        assert_eq!(scene.builder.image().topic("orders").unwrap().partition(0).is_some(), acts);
     }
 
     let mut copy = lease(1, Some("holder"), 0);
@@ -325,7 +325,7 @@ fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
 }
 
 #[test]
-fn a_broker_that_the_operator_believes_dead_is_dead_until_it_renews() {
+fn a_broker_marked_dead_is_dead_until_it_renews() {
     let mut scene = Scene::new();
     scene.second(&[0, 1]);
     let mut noted = lease(1, Some("holder"), 1);
@@ -341,15 +341,15 @@ fn a_broker_that_the_operator_believes_dead_is_dead_until_it_renews() {
 }
 
 #[test]
-fn what_a_broker_cannot_serve_is_seen() {
+fn offline_partitions_appear_in_the_image() {
     let mut scene = Scene::new();
     scene.second(&[0, 1]);
     for broker in [0, 1] {
         let mut troubled = lease(broker, Some("holder"), 2);
         troubled.annotations_mut().insert(names::OFFLINE_PARTITIONS.to_owned(), format!("{ID}/3"));
         scene.take(Change::Lease(ObjectChange::Applied(Box::new(troubled))));
-        scene.picture.judge_brokers(scene.now);
-        assert_eq!(scene.picture.image().brokers[&broker].offline.to_string(), format!("{ID}/3"));
+        scene.builder.update_liveness(scene.now);
+        assert_eq!(scene.builder.image().brokers[&broker].offline.to_string(), format!("{ID}/3"));
     }
 }
 
@@ -365,8 +365,8 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
     told.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));
     let mut seen = |lease: &Lease| {
         scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease.clone()))));
-        scene.picture.judge_brokers(scene.now);
-        let image = scene.picture.image();
+        scene.builder.update_liveness(scene.now);
+        let image = scene.builder.image();
         assert_eq!(image.brokers[&0].internal, Some(endpoint('a')));
         let broker = &image.brokers[&1];
         (broker.internal, broker.operator, broker.features.clone())

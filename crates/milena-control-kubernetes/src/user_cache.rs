@@ -29,7 +29,7 @@ const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The path of the cache file.
 #[derive(Clone, Debug)]
-pub struct KnownUsers(PathBuf);
+pub struct UserCache(PathBuf);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Content {
@@ -38,10 +38,10 @@ struct Content {
     credentials: Vec<UserCredentials>,
 }
 
-impl KnownUsers {
+impl UserCache {
     /// Returns the cache in the given log directory.
-    pub fn of(dir: &Path) -> KnownUsers {
-        KnownUsers(dir.join(FILE))
+    pub fn of(dir: &Path) -> UserCache {
+        UserCache(dir.join(FILE))
     }
 
     /// Returns the image with the cached users added. The image already has the super users.
@@ -101,9 +101,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_found_again_and_are_nobody_elses() {
+    fn users_are_cached_in_a_private_file() {
         let dir = tempfile::tempdir().unwrap();
-        let file = KnownUsers::of(dir.path());
+        let file = UserCache::of(dir.path());
         let authorization = Some(Arc::new(Authorization::default()));
         let remembered = Users { authorization, ..Users::default() };
         let image = ClusterImage { users: Arc::new(remembered), ..ClusterImage::default() };

@@ -31,10 +31,10 @@ impl Disks {
     }
 
     /// Starts an incarnation of the broker.
-    fn start(&self) -> (LogDirs, Memory) {
+    fn start(&self) -> (LogDirs, MetadataCache) {
         let paths: Vec<PathBuf> = (0..self.count).map(|number| self.path(number)).collect();
         let dirs = LogDirs::open(&paths, Owner { cluster_id: None, node_id: 0 }).unwrap();
-        let memory = Memory::open(Home::in_all(&dirs), 0, GENERATION).unwrap();
+        let memory = MetadataCache::open(CacheLocation::in_all(&dirs), 0, GENERATION).unwrap();
         (dirs, memory)
     }
 }
@@ -54,7 +54,7 @@ fn out_of_service(dirs: &LogDirs) -> Vec<&Path> {
 }
 
 #[test]
-fn the_first_directory_is_lost_and_the_second_tells() {
+fn the_second_copy_replaces_a_lost_directory() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember_epoch(7);
@@ -65,12 +65,12 @@ fn the_first_directory_is_lost_and_the_second_tells() {
     let (_dirs, mut memory) = disks.start();
     assert_eq!((memory.broker_epoch(), states(&memory.resume().unwrap())), (7, vec![Some(state(2, 2))]));
     let shown = memory.remember(&seen(&[(1, 1)]));
-    assert_eq!((states(&shown), shown.older), (vec![None], 1), "it is older than what was seen");
+    assert_eq!((states(&shown), shown.older), (vec![None], 1), "the state is older than the cached one");
     assert_eq!(disks.held(0), [Some(state(2, 2))], "the new directory has it, too");
 }
 
 #[test]
-fn of_two_that_differ_the_newest_goes() {
+fn the_newest_copy_wins() {
     for behind in [0, 1] {
         let disks = Disks::new(2);
         let (dirs, mut memory) = disks.start();
@@ -88,7 +88,7 @@ fn of_two_that_differ_the_newest_goes() {
 }
 
 #[test]
-fn what_a_crash_left_of_a_write_is_not_newer() {
+fn a_torn_copy_does_not_win() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
@@ -104,7 +104,7 @@ fn what_a_crash_left_of_a_write_is_not_newer() {
 }
 
 #[test]
-fn a_directory_that_was_away_takes_no_state_back() {
+fn copies_are_merged_by_newest_state() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     for epoch in 1..9 {
@@ -120,7 +120,7 @@ fn a_directory_that_was_away_takes_no_state_back() {
 }
 
 #[test]
-fn a_copy_that_fails_costs_its_directory_and_not_the_broker() {
+fn a_failing_copy_takes_only_its_directory_offline() {
     for failing in [0, 1] {
         let disks = Disks::new(3);
         let (dirs, mut memory) = disks.start();
@@ -142,7 +142,7 @@ fn a_copy_that_fails_costs_its_directory_and_not_the_broker() {
 }
 
 #[test]
-fn a_copy_without_room_is_written_again_once_there_is() {
+fn a_copy_on_a_full_disk_is_rewritten_later() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
@@ -156,7 +156,7 @@ fn a_copy_without_room_is_written_again_once_there_is() {
 }
 
 #[test]
-fn no_copy_at_all_holds_this_brokers_partitions() {
+fn partitions_are_frozen_if_all_copies_fail() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
@@ -169,7 +169,7 @@ fn no_copy_at_all_holds_this_brokers_partitions() {
 }
 
 #[test]
-fn a_copy_that_cannot_be_read_costs_its_directory() {
+fn an_unreadable_copy_takes_its_directory_offline() {
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));

@@ -28,7 +28,7 @@ pub type Owner = Arc<Mutex<Option<OwnerReference>>>;
 
 /// Deletion state of the KafkaCluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum DeletionState {
     Lives,
     Deleted,
     /// Deleted with `--cascade=orphan`, so its brokers and records must be kept.
@@ -41,7 +41,7 @@ pub struct CopyWatch {
     namespace: String,
     cluster: String,
     /// None until the KafkaCluster has been seen.
-    fate: watch::Receiver<Option<Fate>>,
+    fate: watch::Receiver<Option<DeletionState>>,
 }
 
 impl Kubernetes {
@@ -54,7 +54,7 @@ impl Kubernetes {
             Config::default().fields(&format!("metadata.name={cluster}")),
         );
         let (owner, (verdict, mut fate)) = (self.owner.clone(), watch::channel(None));
-        self.follower.lock().spawn(async move {
+        self.tasks.lock().spawn(async move {
             let mut watched = None;
             while let Some(event) = events.next().await {
                 let (object, is_gone) = match event {
@@ -68,16 +68,16 @@ impl Kubernetes {
                 let is_copy = cluster.spec.copy_of.is_some();
                 let before = *verdict.borrow();
                 let fate = match before {
-                    Some(Fate::Deleted) => Fate::Deleted,
-                    _ if cluster.finalizers().iter().any(|name| name == "orphan") => Fate::Orphaned,
+                    Some(DeletionState::Deleted) => DeletionState::Deleted,
+                    _ if cluster.finalizers().iter().any(|name| name == "orphan") => DeletionState::Orphaned,
                     // The brokers stay orphaned until another copy adopts them.
-                    Some(Fate::Orphaned) if goes || !is_copy => Fate::Orphaned,
-                    Some(Fate::Lives) if is_another => Fate::Deleted,
-                    _ if goes => Fate::Deleted,
-                    _ => Fate::Lives,
+                    Some(DeletionState::Orphaned) if goes || !is_copy => DeletionState::Orphaned,
+                    Some(DeletionState::Lives) if is_another => DeletionState::Deleted,
+                    _ if goes => DeletionState::Deleted,
+                    _ => DeletionState::Lives,
                 };
                 // Kubernetes deletes an object whose owner is gone.
-                let owns = is_copy && !(goes && fate == Fate::Orphaned);
+                let owns = is_copy && !(goes && fate == DeletionState::Orphaned);
                 *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
                 verdict.send_replace(Some(fate));
             }
@@ -97,8 +97,8 @@ impl CopyWatch {
     /// first. Returns false if in doubt.
     pub async fn is_deleted(&self) -> bool {
         let fate = *self.fate.borrow();
-        if let Some(fate @ (Fate::Deleted | Fate::Orphaned)) = fate {
-            return fate == Fate::Deleted;
+        if let Some(fate @ (DeletionState::Deleted | DeletionState::Orphaned)) = fate {
+            return fate == DeletionState::Deleted;
         }
         // The watch may have been between two requests.
         let clusters = Api::<KafkaCluster>::namespaced(self.client.clone(), &self.namespace);

@@ -25,31 +25,35 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
     let text = secret.data.as_ref()?.get(MIRRORS_KEY)?;
     let records = serde_json::from_slice::<MirrorRecords>(&text.0);
     // The error's message may quote the secret.
-    let unreadable =
-        |error: &serde_json::Error| warn!(error = ?error.classify(), "invalid mirror plans in the credentials Secret; keeping the current plans");
+    let unreadable = |error: &serde_json::Error| {
+        warn!(
+            error = ?error.classify(),
+            "invalid mirror plans in the credentials Secret; keeping the current plans"
+        )
+    };
     records.inspect_err(unreadable).ok().map(|records| plans_of(&records))
 }
 
 /// The plans that this broker acts on.
-pub struct KnownPlans {
+pub struct MirrorPlanCache {
     file: PathBuf,
     shown: Arc<MirrorPlans>,
     /// Whether the file is out of date.
     is_behind: bool,
 }
 
-impl KnownPlans {
+impl MirrorPlanCache {
     /// Starts from the cache in the given log directory.
-    pub fn remembered(dir: &Path) -> KnownPlans {
+    pub fn remembered(dir: &Path) -> MirrorPlanCache {
         let file = dir.join(FILE);
         let shown = read_file(&file).unwrap_or_else(|error| {
             warn!(path = %file.display(), %error, "failed to read the cached mirror plans");
             MirrorPlans::new()
         });
-        KnownPlans { file, shown: Arc::new(shown), is_behind: false }
+        MirrorPlanCache { file, shown: Arc::new(shown), is_behind: false }
     }
 
-    /// Returns whether [`KnownPlans::admit`] must be called again to retry a failed write.
+    /// Returns whether [`MirrorPlanCache::admit`] must be called again to retry a failed write.
     pub fn is_behind(&self) -> bool {
         self.is_behind
     }
@@ -58,7 +62,8 @@ impl KnownPlans {
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
-                let before = self.shown.get(name).filter(|before| comes_too_early(plan, before, &image));
+                let before =
+                    self.shown.get(name).filter(|before| ends_failback_too_early(plan, before, &image));
                 (name.clone(), before.unwrap_or(plan).clone())
             };
             let plans: MirrorPlans = image.mirrors.iter().map(admit).collect();
@@ -77,7 +82,10 @@ impl KnownPlans {
     fn remember(&mut self, plans: MirrorPlans) {
         let written = write_file(&self.file, &plans);
         if let (Err(error), false) = (&written, self.is_behind) {
-            warn!(path = %self.file.display(), %error, "failed to write the mirror plans to disk; no cutover can start until this succeeds");
+            warn!(
+                path = %self.file.display(), %error,
+                "failed to write the mirror plans to disk; no cutover can start until this succeeds"
+            );
         }
         self.is_behind = written.is_err();
         let is_calm = |plan: &MirrorPlan| matches!(plan.phase, Phase::Following | Phase::Here);
@@ -89,7 +97,7 @@ impl KnownPlans {
 
 /// Returns whether a plan ends a failback before the partitions are marked with `mirror=`. Plans and
 /// partitions arrive on separate watches, and acting early would accept records that never reach the source.
-fn comes_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
+fn ends_failback_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning
         && !matches!(plan.phase, Phase::Here | Phase::Returning)
@@ -146,12 +154,12 @@ mod tests {
     #[test]
     fn writes_are_held_until_the_partitions_follow_again() {
         let dir = tempfile::tempdir().unwrap();
-        let mut plans = KnownPlans::remembered(dir.path());
+        let mut plans = MirrorPlanCache::remembered(dir.path());
         assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Returning);
         assert_eq!(phase(&plans.admit(image(Phase::Following, ""))), Phase::Returning);
         assert_eq!(fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
         // The same holds after a restart without the API server.
-        let mut plans = KnownPlans::remembered(dir.path());
+        let mut plans = MirrorPlanCache::remembered(dir.path());
         let remembered = Arc::new(ClusterImage { from_memory: true, ..Default::default() });
         assert_eq!(phase(&plans.admit(remembered)), Phase::Returning);
         assert_eq!(phase(&plans.admit(image(Phase::Following, " mirror=old"))), Phase::Following);
@@ -159,10 +167,10 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_cannot_remember_takes_part_in_no_round() {
+    fn a_broker_joins_no_round_while_writes_fail() {
         let dir = tempfile::tempdir().unwrap();
         let missing = dir.path().join("missing");
-        let mut plans = KnownPlans::remembered(&missing);
+        let mut plans = MirrorPlanCache::remembered(&missing);
         assert_eq!(phase(&plans.admit(image(Phase::Here, ""))), Phase::Here);
         assert_eq!(phase(&plans.admit(image(Phase::Returning, ""))), Phase::Here);
         fs::create_dir(missing).unwrap();

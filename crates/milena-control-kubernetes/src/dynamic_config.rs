@@ -16,16 +16,16 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    MANAGER, Place,
-    refusal::Failure,
-    topics::{Repeat, within},
+    BrokerIdentity, MANAGER,
+    api_error::Failure,
+    topics::{Retry, with_retries},
 };
 
 /// Maximum number of retries after a conflict. All brokers may write at once, for example when a tool sets a
 /// throttle on each.
-const CONFLICTS: u64 = 64;
+const MAX_CONFLICTS: u64 = 64;
 /// Maximum delay before a retry, in milliseconds. The delay is random, so that brokers do not conflict again.
-const LONGEST_PAUSE: u64 = 100;
+const MAX_RETRY_DELAY_MS: u64 = 100;
 
 /// Writes dynamic configs to one KafkaCluster.
 pub struct Settings {
@@ -35,7 +35,7 @@ pub struct Settings {
 
 impl Settings {
     /// Creates a writer for this broker's cluster.
-    pub fn new(client: Client, place: &Place) -> Settings {
+    pub fn new(client: Client, place: &BrokerIdentity) -> Settings {
         Settings { api: Api::namespaced(client, &place.namespace), cluster: place.cluster.clone() }
     }
 
@@ -53,7 +53,7 @@ impl Settings {
         };
         let mut attempts = 0;
         loop {
-            let found = within(Repeat::Always, || self.api.get_opt(&self.cluster)).await?;
+            let found = with_retries(Retry::Always, || self.api.get_opt(&self.cluster)).await?;
             let found = found.ok_or_else(|| {
                 let message = format!("KafkaCluster {} no longer exists.", self.cluster);
                 Refusal::new(ResponseError::InvalidRequest, message)
@@ -61,11 +61,11 @@ impl Settings {
             let Some(spec) = merge(&found.spec, entity, changes) else { return Ok(()) };
             let metadata = json!({ "resourceVersion": found.resource_version() });
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
-            match within(Repeat::Always, || self.api.patch(&self.cluster, &parameters, &patch)).await {
+            match with_retries(Retry::Always, || self.api.patch(&self.cluster, &parameters, &patch)).await {
                 Ok(_) => return Ok(()),
-                Err(Failure::Refused(status)) if status.code == 409 && attempts < CONFLICTS => {
+                Err(Failure::Refused(status)) if status.code == 409 && attempts < MAX_CONFLICTS => {
                     attempts += 1;
-                    let pause = RandomState::new().hash_one(attempts) % LONGEST_PAUSE;
+                    let pause = RandomState::new().hash_one(attempts) % MAX_RETRY_DELAY_MS;
                     sleep(Duration::from_millis(pause)).await;
                 }
                 Err(failure) => return Err(failure.into()),
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_merged_is_what_changes() {
+    fn the_patch_contains_only_changes() {
         let spec: KafkaClusterSpec = serde_json::from_value(json!({
             "storage": { "size": "1Gi" },
             "config": { "log.retention.ms": "5" },

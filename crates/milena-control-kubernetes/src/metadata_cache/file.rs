@@ -34,7 +34,7 @@ const VERSION: u32 = 1;
 /// Maximum record size in bytes, enough for a topic with 10,000 partitions and many replicas.
 const MAX_RECORD: u64 = 64 * 1024 * 1024;
 /// Size in bytes below which a file is never compacted.
-const SMALL: u64 = 64 * 1024;
+const MIN_COMPACTION_BYTES: u64 = 64 * 1024;
 
 /// An error in reading or writing the metadata cache.
 #[derive(Debug, thiserror::Error)]
@@ -205,8 +205,8 @@ impl File {
     }
 
     /// Returns whether the file has doubled since its last rewrite and is large enough to compact.
-    pub fn is_mostly_old(&self) -> bool {
-        self.length > SMALL.max(self.whole.saturating_mul(2))
+    pub fn needs_compaction(&self) -> bool {
+        self.length > MIN_COMPACTION_BYTES.max(self.whole.saturating_mul(2))
     }
 
     /// Appends records, and syncs them if `durable` is set.

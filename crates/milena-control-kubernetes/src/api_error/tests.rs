@@ -27,7 +27,7 @@ fn refusal(code: u16, message: &str, causes: &[(&str, &str)]) -> Refusal {
 }
 
 #[test]
-fn fields_say_which_error_it_is() {
+fn invalid_fields_map_to_kafka_errors() {
     for (field, code) in [
         ("spec.partitions", ResponseError::InvalidPartitions),
         ("spec.replicas", ResponseError::InvalidReplicationFactor),
@@ -41,7 +41,7 @@ fn fields_say_which_error_it_is() {
 }
 
 #[test]
-fn the_message_is_the_rules_own() {
+fn the_validation_message_is_passed_through() {
     let rule = "Invalid value: \"integer\": partitions can grow, never shrink";
     let refused =
         refusal(422, "KafkaTopic \"a\" is invalid: spec: …", &[("spec.partitions", rule), ("spec", "x")]);
@@ -51,7 +51,7 @@ fn the_message_is_the_rules_own() {
 }
 
 #[tokio::test]
-async fn what_was_not_done_can_be_tried_again_and_what_may_be_done_is_told() {
+async fn failures_are_classified_by_whether_they_took_effect() {
     assert_eq!(refusal(503, "busy", &[]).code, ResponseError::NotController);
     assert_eq!(refusal(429, "busy", &[]).code, ResponseError::NotController);
     assert_eq!(refusal(500, "etcdserver: request timed out", &[]).code, ResponseError::RequestTimedOut);
@@ -66,7 +66,7 @@ async fn what_was_not_done_can_be_tried_again_and_what_may_be_done_is_told() {
 }
 
 #[test]
-fn what_kubernetes_forbids_is_a_policy() {
+fn forbidden_maps_to_policy_violation() {
     let refused = refusal(403, "namespace kafka is being terminated", &[]);
     assert_eq!(refused.code, ResponseError::PolicyViolation);
     assert!(refused.message.contains("being terminated"));

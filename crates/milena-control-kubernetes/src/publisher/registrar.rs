@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::{task::JoinSet, time::sleep};
 use tracing::{debug, info, warn};
 
-use super::super::{MANAGER, place::Place};
+use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for a write.
 static PATIENCE: Patience = Patience::new(Duration::from_secs(5));
@@ -34,7 +34,7 @@ pub struct Registrar {
 
 impl Registrar {
     /// Creates a registrar for this broker.
-    pub fn new(client: Client, place: &Place) -> Registrar {
+    pub fn new(client: Client, place: &BrokerIdentity) -> Registrar {
         Registrar {
             api: Api::namespaced(client, &place.namespace),
             object: object_name(&place.cluster),
@@ -57,7 +57,9 @@ impl Registrar {
             match PATIENCE.wait_for(api.patch_metadata(&object, &parameters, &Patch::Merge(patch))).await {
                 Some(Ok(_)) => info!(object, %registration, "registered as a cluster member"),
                 // The operator re-creates the object.
-                Some(Err(kube::Error::Api(status))) if status.code == 404 => debug!(object, "members object not found"),
+                Some(Err(kube::Error::Api(status))) if status.code == 404 => {
+                    debug!(object, "members object not found")
+                }
                 Some(Err(error)) => {
                     warn!(object, %error, "failed to register as a cluster member; retrying");
                 }

@@ -28,24 +28,24 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::{
+    broker_identity::BrokerIdentity,
     catch_up::Versions,
     index::{Index, expected_partitions},
     isr::Objects,
     lease::record,
-    place::Place,
-    plans,
-    watches::{Change, ObjectChange, operator_judges},
+    mirror_plans,
+    watches::{Change, ObjectChange, operator_detects_failures},
 };
 
 /// Combines the objects of a cluster into a metadata image.
-pub struct Picture {
-    place: Place,
+pub struct ImageBuilder {
+    place: BrokerIdentity,
     /// This broker's internal port and public key.
     endpoint: Endpoint,
     assembler: Assembler,
     /// Whether the operator detects dead brokers. Renewals are then not watched, and a broker is alive unless
     /// it is in `gone`.
-    operator_judges: bool,
+    operator_detects_failures: bool,
     /// Brokers whose Lease is released or marked as dead.
     gone: BTreeSet<i32>,
     leases: Leases,
@@ -61,12 +61,12 @@ pub struct Picture {
     listed: Listed,
     versions: Versions,
     /// Whether a change requires an immediate liveness check.
-    unjudged: bool,
-    next_judgement: Instant,
+    needs_liveness_check: bool,
+    next_liveness_check: Instant,
 }
 
 /// Interval between liveness checks while nothing changes.
-const JUDGED: Duration = Duration::from_secs(1);
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The kinds whose initial list is complete.
 #[derive(Default)]
@@ -79,18 +79,18 @@ struct Listed {
     credentials: bool,
 }
 
-impl Picture {
+impl ImageBuilder {
     /// Creates a builder whose image contains only this broker. It keeps `topics` in sync with the
     /// KafkaTopics, and `objects` with the KafkaPartitions.
     pub fn new(
-        place: Place,
+        place: BrokerIdentity,
         endpoint: Endpoint,
         topics: Arc<RwLock<Index>>,
         objects: Arc<RwLock<Objects>>,
-    ) -> Picture {
-        let mut picture = Picture {
+    ) -> ImageBuilder {
+        let mut builder = ImageBuilder {
             assembler: Assembler::default(),
-            operator_judges: false,
+            operator_detects_failures: false,
             gone: BTreeSet::new(),
             leases: Leases::default(),
             blind_until: Instant::ZERO,
@@ -101,13 +101,13 @@ impl Picture {
             lineage: watch::Sender::default(),
             listed: Listed::default(),
             versions: Versions::default(),
-            unjudged: false,
-            next_judgement: Instant::ZERO,
+            needs_liveness_check: false,
+            next_liveness_check: Instant::ZERO,
             place,
             endpoint,
         };
-        picture.show_brokers();
-        picture
+        builder.update_brokers();
+        builder
     }
 
     /// Returns whether every kind has been listed. Until then, the absence of an object means nothing.
@@ -117,7 +117,7 @@ impl Picture {
     }
 
     /// Marks the image as incomplete until every kind has been listed again.
-    pub fn list_anew(&mut self) {
+    pub fn start_relist(&mut self) {
         self.listed = Listed::default();
     }
 
@@ -200,7 +200,7 @@ impl Picture {
             Change::User(ObjectChange::Listed | ObjectChange::Refused) => self.listed.users = true,
             Change::Credentials(ObjectChange::Applied(secret)) => {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
-                plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
+                mirror_plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
             }
             // The mirror plans are kept until the operator re-creates the Secret.
             Change::Credentials(ObjectChange::Gone(_)) => {
@@ -214,25 +214,25 @@ impl Picture {
 
     /// Updates each broker's liveness from its Lease, if a check is due. A plain renewal does not trigger a
     /// check.
-    pub fn judge_brokers(&mut self, now: Instant) {
-        if !self.unjudged && now < self.next_judgement {
+    pub fn update_liveness(&mut self, now: Instant) {
+        if !self.needs_liveness_check && now < self.next_liveness_check {
             return;
         }
-        self.unjudged = false;
-        self.next_judgement = now.saturating_add(JUDGED);
-        if self.operator_judges {
+        self.needs_liveness_check = false;
+        self.next_liveness_check = now.saturating_add(LIVENESS_CHECK_INTERVAL);
+        if self.operator_detects_failures {
             for (id, broker) in &mut self.brokers {
                 broker.alive = !self.gone.contains(id);
             }
         } else {
-            self.judge_by_renewals(now);
+            self.update_liveness_from_renewals(now);
         }
-        self.show_brokers();
+        self.update_brokers();
     }
 
     /// Derives liveness from Lease renewals. If this broker's own renewals are late, the API server is at
     /// fault, and no new expiry is trusted.
-    fn judge_by_renewals(&mut self, now: Instant) {
+    fn update_liveness_from_renewals(&mut self, now: Instant) {
         let is_held_up = self.leases.is_held_up(self.place.broker, now);
         match self.leases.judge(now) {
             Verdict::Brokers(verdicts) => {
@@ -258,16 +258,16 @@ impl Picture {
             Verdict::Suspicious(_) => {}
         }
         let expiry = self.leases.next_expiry(now).unwrap_or(Instant::MAX);
-        self.next_judgement = expiry.min(self.next_judgement);
+        self.next_liveness_check = expiry.min(self.next_liveness_check);
     }
 
     /// Returns when the next liveness check is due if nothing changes.
-    pub fn next_judgement(&self) -> Instant {
-        self.next_judgement
+    pub fn next_liveness_check(&self) -> Instant {
+        self.next_liveness_check
     }
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
-        if std::mem::replace(&mut self.operator_judges, operator_judges(cluster)) {
+        if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
             // Renewals were not watched, so the observed times are stale.
             self.leases.watch_broken(now);
         }
@@ -283,7 +283,7 @@ impl Picture {
         let declared = Declared::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.assembler.set_declared(declared.map(|declared| declared.id));
         self.wanted = Some(cluster.spec.broker_ids());
-        self.unjudged = true;
+        self.needs_liveness_check = true;
     }
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
@@ -337,7 +337,7 @@ impl Picture {
         let duration = seconds.map_or(record::DURATION, Duration::from_secs);
         // The first observation may come from a list and be stale.
         self.leases.observe(id, &LeaseSnapshot { epoch, stamp: &stamp, duration }, false, now);
-        let gone = record::says_gone(lease);
+        let gone = record::is_holder_gone(lease);
         if gone {
             self.leases.gone(id, epoch);
             self.gone.insert(id);
@@ -346,7 +346,7 @@ impl Picture {
         }
         broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
         // A renewal by a live broker changes nothing.
-        self.unjudged |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
+        self.needs_liveness_check |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
         self.brokers.insert(id, broker);
     }
 
@@ -355,13 +355,13 @@ impl Picture {
             self.leases.removed(id);
             self.gone.remove(&id);
             self.brokers.remove(&id);
-            self.unjudged = true;
+            self.needs_liveness_check = true;
         }
     }
 
     /// Updates the image's brokers: this broker, all live brokers, and dead brokers that are still in the
     /// spec.
-    fn show_brokers(&mut self) {
+    fn update_brokers(&mut self) {
         let stays = |id: &i32, broker: &BrokerInfo| {
             broker.alive || self.wanted.as_ref().is_none_or(|wanted| wanted.contains(id))
         };

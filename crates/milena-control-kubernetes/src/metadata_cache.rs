@@ -33,11 +33,11 @@ use super::outage::Outage;
 use copies::Copies;
 use file::Record;
 
-pub use copies::Home;
+pub use copies::CacheLocation;
 pub use file::FileError;
 
 /// The newest metadata seen, and the files that store it.
-pub struct Memory {
+pub struct MetadataCache {
     broker: i32,
     /// The cached image, with the newest state ever seen of each partition.
     image: ClusterImage,
@@ -57,7 +57,7 @@ pub struct Memory {
     /// Partitions for which the API server had an older state than the cache. Each is logged once.
     refused: BTreeSet<(Uuid, usize)>,
     /// A snapshot of the cache, for responding to the operator's queries.
-    shared: Arc<ArcSwap<Remembered>>,
+    shared: Arc<ArcSwap<CachedMetadata>>,
 }
 
 /// A topic that has left the image while its logs may still exist.
@@ -70,12 +70,12 @@ struct Missing {
 
 /// An immutable snapshot of the cache.
 #[derive(Default)]
-pub struct Remembered {
+pub struct CachedMetadata {
     image: ClusterImage,
     missing: HashMap<Uuid, Missing>,
 }
 
-impl Remembered {
+impl CachedMetadata {
     /// Returns the topics that disappeared without a recorded deletion.
     pub fn missing(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.missing.values().map(|missing| &missing.topic)
@@ -94,16 +94,20 @@ impl Remembered {
     }
 }
 
-impl Memory {
+impl MetadataCache {
     /// Loads the newest copy that the previous incarnation wrote. A corrupt tail is ignored.
     ///
     /// # Errors
     /// Files exist but none is readable, or one has an unknown format.
-    pub fn open(homes: Vec<Home>, broker: i32, generation: Generation) -> Result<Memory, FileError> {
+    pub fn open(
+        homes: Vec<CacheLocation>,
+        broker: i32,
+        generation: Generation,
+    ) -> Result<MetadataCache, FileError> {
         let (copies, contents) = Copies::open(homes, generation)?;
         let mut contents = contents.into_iter();
         let newest = contents.next().unwrap_or_default();
-        let mut memory = Memory {
+        let mut memory = MetadataCache {
             broker,
             image: ClusterImage::default(),
             missing: HashMap::new(),
@@ -207,13 +211,13 @@ impl Memory {
     }
 
     /// Returns the shared snapshot, for responding to the operator's queries.
-    pub fn shared(&self) -> Arc<ArcSwap<Remembered>> {
+    pub fn shared(&self) -> Arc<ArcSwap<CachedMetadata>> {
         self.shared.clone()
     }
 
     fn share(&self) {
         let (image, missing) = (self.image.clone(), self.missing.clone());
-        self.shared.store(Arc::new(Remembered { image, missing }));
+        self.shared.store(Arc::new(CachedMetadata { image, missing }));
     }
 
     /// Returns the partitions whose cached state is newer than the last one from the API server.
@@ -235,11 +239,11 @@ impl Memory {
         if std::mem::replace(&mut self.broker_epoch, epoch) != epoch {
             let (image, missing) = (self.image.clone(), self.missing.clone());
             self.write(&image, &missing, &[Record::BrokerEpoch { epoch }], true);
-            self.show_whether_behind();
+            self.update_behind_flag();
         }
     }
 
-    fn show_whether_behind(&self) {
+    fn update_behind_flag(&self) {
         self.behind.store(self.rewrite || self.missed, Ordering::Release);
     }
 
@@ -338,7 +342,7 @@ impl Memory {
         }
         shown.older = self.refused.len();
         self.missed = !self.write(&remembered, &missing, &records, durable);
-        self.show_whether_behind();
+        self.update_behind_flag();
         if !self.missed {
             (self.image, self.missing) = (remembered, missing);
             self.share();
@@ -461,6 +465,18 @@ fn everything(
         .chain(brokers)
         .chain(topics)
 }
+
+/// The former name of [`MetadataCache`].
+#[deprecated(note = "renamed to `MetadataCache`")]
+pub type Memory = MetadataCache;
+
+/// The former name of [`CacheLocation`].
+#[deprecated(note = "renamed to `CacheLocation`")]
+pub type Home = CacheLocation;
+
+/// The former name of [`CachedMetadata`].
+#[deprecated(note = "renamed to `CachedMetadata`")]
+pub type Remembered = CachedMetadata;
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use milena_kubeclient::never_connected;
 
 use super::outage::causes;
 
-/// Maximum length of a message passed on to clients, in characters.
+/// Maximum length of a message returned to clients, in characters.
 const MAX_MESSAGE: usize = 500;
 
 /// The Kafka error for each invalid field. The first matching prefix wins.
@@ -54,7 +54,9 @@ impl From<Failure> for Refusal {
             ),
             Failure::Unknown(why) => Refusal::new(
                 ResponseError::RequestTimedOut,
-                format!("The Kubernetes API server did not respond, so the change may or may not have been applied: {why}"),
+                format!(
+                    "The Kubernetes API server did not respond, so the change may or may not have been applied: {why}"
+                ),
             ),
             Failure::Refused(status) => refused(&status),
         }

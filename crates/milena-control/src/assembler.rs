@@ -1,5 +1,5 @@
-//! From objects to the picture of the cluster, one object at a time: what a change costs depends on what it
-//! changes, not on how many topics there are.
+//! Builds the metadata image from custom resources, one object at a time. The cost of an update depends on
+//! what it changes, not on the number of topics.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -27,7 +27,7 @@ use crate::{
     mirrored::{Origin, read_annotations},
 };
 
-/// Keeps what the objects say and the picture that follows from it.
+/// Holds the contents of the custom resources and the metadata image derived from them.
 #[derive(Default)]
 pub struct Assembler {
     image: ClusterImage,
@@ -36,11 +36,12 @@ pub struct Assembler {
     topics: HashMap<Uuid, Named>,
     states: HashMap<Uuid, BTreeMap<i32, PartitionState>>,
     remote: BTreeMap<PartitionKey, RemoteState>,
-    /// The last content of each KafkaPartitions object, to tell what a new one changes.
+    /// Last contents of each KafkaPartitions object, for computing what an update changes.
     objects: HashMap<String, Texts>,
-    /// The restore of etcd that the KafkaCluster declares.
+    /// The etcd restore that the KafkaCluster declares.
     declared: Option<String>,
-    /// What the KafkaCluster says of zones, and what the operator has read from nodes.
+    /// Zone config of the KafkaCluster. `node_ranges` has the address ranges that the operator read from
+    /// nodes.
     zones: Zones,
     node_ranges: RangesByZone,
 }
@@ -64,7 +65,7 @@ struct Texts {
 }
 
 impl Assembler {
-    /// The picture as it is now.
+    /// Returns a snapshot of the current image.
     pub fn image(&self) -> Arc<ClusterImage> {
         Arc::new(ClusterImage {
             sequence: self.sequence.fetch_add(1, Ordering::Relaxed),
@@ -72,12 +73,13 @@ impl Assembler {
         })
     }
 
-    /// The cluster's id.
+    /// Sets the cluster id.
     pub fn set_cluster_id(&mut self, id: Arc<str>) {
         self.image.cluster_id = id;
     }
 
-    /// The restore of etcd that the KafkaCluster declares: no broker acts on objects that have not taken note of it.
+    /// Sets the etcd restore that the KafkaCluster declares. Partitions are held until their object
+    /// acknowledges it.
     pub fn set_declared(&mut self, declared: Option<String>) {
         if self.declared == declared {
             return;
@@ -90,14 +92,14 @@ impl Assembler {
         }
     }
 
-    /// The settings of brokers, as they are kept.
+    /// Sets the dynamic config of brokers and groups.
     pub fn set_settings(&mut self, settings: Settings) {
         if *self.image.settings != settings {
             self.image.settings = Arc::new(settings);
         }
     }
 
-    /// What the KafkaCluster says of zones.
+    /// Sets the zone config of the KafkaCluster.
     pub fn set_zones(&mut self, zones: Zones) {
         if self.zones != zones {
             self.zones = zones;
@@ -105,7 +107,7 @@ impl Assembler {
         }
     }
 
-    /// The ranges of addresses that nodes have.
+    /// Sets the address ranges of nodes.
     pub fn set_node_ranges(&mut self, ranges: RangesByZone) {
         if self.node_ranges != ranges {
             self.node_ranges = ranges;
@@ -117,14 +119,14 @@ impl Assembler {
         self.image.zones = Arc::new(ClientZones::new(&self.zones, &self.node_ranges));
     }
 
-    /// The plans of mirrors.
+    /// Sets the mirror plans.
     pub fn set_mirrors(&mut self, plans: MirrorPlans) {
         if *self.image.mirrors != plans {
             self.image.mirrors = Arc::new(plans);
         }
     }
 
-    /// Changes what is known of users; `change` answers whether that is anything new.
+    /// Updates the users. `change` returns whether it changed anything.
     pub fn change_users(&mut self, change: impl FnOnce(&mut Users) -> bool) {
         let mut users = self.image.users.as_ref().clone();
         if change(&mut users) {
@@ -132,24 +134,24 @@ impl Assembler {
         }
     }
 
-    /// A broker as it registered, or as it is believed to be now.
+    /// Adds or updates a broker.
     pub fn set_broker(&mut self, id: i32, broker: BrokerInfo) {
         if self.image.brokers.get(&id) != Some(&broker) {
             self.image.brokers.insert(id, broker);
         }
     }
 
-    /// A broker that is no longer part of the cluster.
+    /// Removes a broker that has left the cluster.
     pub fn remove_broker(&mut self, id: i32) {
         self.image.brokers.remove(&id);
     }
 
-    /// The ids of the brokers in the picture.
+    /// Returns the ids of the brokers in the image.
     pub fn brokers(&self) -> Vec<i32> {
         self.image.brokers.keys().copied().collect()
     }
 
-    /// A KafkaTopic that was made or changed.
+    /// Applies a created or updated KafkaTopic.
     pub fn apply_topic(&mut self, topic: &KafkaTopic) {
         self.apply_topic_expecting(topic, 0);
     }
@@ -171,26 +173,26 @@ impl Assembler {
         self.rebuild(id);
     }
 
-    /// A KafkaTopic that is gone. Its data is not: that goes only where the deletion is recorded (rule 12).
+    /// Removes a KafkaTopic. Its data stays until the deletion is recorded (rule 12).
     pub fn remove_topic(&mut self, topic: &KafkaTopic) {
         if let Some(id) = topic.topic_id() {
             self.forget_topic(id);
         }
     }
 
-    /// The topic of that id has no KafkaTopic any more.
+    /// Removes the KafkaTopic with this topic id.
     pub fn forget_topic(&mut self, id: Uuid) {
         self.topics.remove(&id);
         self.rebuild(id);
     }
 
-    /// A KafkaPartitions object that was made or changed.
+    /// Applies a created or updated KafkaPartitions object.
     pub fn apply_partitions(&mut self, object: &KafkaPartitions) {
         let name = object.metadata.name.clone().unwrap_or_default();
         self.replace(name, object.spec.clone());
     }
 
-    /// A KafkaPartitions object that is gone: nothing is known of its partitions any more.
+    /// Removes a KafkaPartitions object and the states of its partitions.
     pub fn remove_partitions(&mut self, name: &str) {
         self.replace(name.to_owned(), KafkaPartitionsSpec::default());
         self.objects.remove(name);
@@ -238,7 +240,7 @@ impl Assembler {
                     self.states.entry(key.topic_id).or_default().insert(key.partition, state);
                     touched.insert(key.topic_id);
                 }
-                Err(error) => warn!(object = name, partition = %key, %error, "partition state ignored"),
+                Err(error) => warn!(object = name, partition = %key, %error, "ignoring an invalid partition state"),
             }
         }
         self.update_remote(&old.spec.remote, &new.spec.remote, &mut touched);
@@ -280,7 +282,7 @@ impl Assembler {
         }
     }
 
-    /// Brings the picture of one topic in line. Clients see a topic that has both an object and partitions.
+    /// Updates one topic in the image. Clients see a topic only if it has both a KafkaTopic and partitions.
     fn rebuild(&mut self, id: Uuid) {
         let is_away = self.image.away.contains_key(&id);
         let states = self.states.get(&id);
@@ -309,7 +311,7 @@ impl Assembler {
                 .range(key(0)..=key(i32::MAX))
                 .map(|(key, state)| (key.partition, *state))
                 .collect(),
-            // A KafkaTopic that has lost its annotation stays the mirror's until the cut.
+            // A topic whose KafkaTopic has lost its annotation belongs to the mirror until the cutover.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),
             id,
@@ -324,7 +326,7 @@ impl Assembler {
     }
 }
 
-/// The deleted topics of an object. What did not change since `old` is not read again.
+/// Parses an object's soft-deleted topics, reusing those that are unchanged since `old`.
 fn away(spec: &KafkaPartitionsSpec, old: &Texts) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
     let read = |(key, text): (&String, &String)| {
         let id = Uuid::parse_str(key).ok()?;
@@ -338,7 +340,7 @@ fn parse_key(object: &str, text: &str) -> Option<PartitionKey> {
     match text.parse::<PartitionKey>() {
         Ok(key) if key.partition < MAX_PARTITIONS => Some(key),
         _ => {
-            warn!(object, key = text, "ignored: not <topic id>/<partition>");
+            warn!(object, key = text, "ignoring an invalid partition key; expected <topic id>/<partition>");
             None
         }
     }

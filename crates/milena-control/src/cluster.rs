@@ -1,4 +1,4 @@
-//! The cluster as this broker knows it: brokers, topics and their partitions' states.
+//! The cluster metadata that a broker works with: brokers, topics, partition states, users and zones.
 
 mod features;
 mod image;

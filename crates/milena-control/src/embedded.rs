@@ -1,4 +1,5 @@
-//! ControlPlane in this process: the objects are files, and the same decisions are made here as by the operator.
+//! The control plane of standalone mode. Objects are stored as files, and the operator's controller runs in
+//! this process.
 
 mod apply;
 pub mod files;
@@ -51,25 +52,25 @@ use kafka::Adoption;
 use manifest::Manifest;
 use store::Store;
 
-/// Shortest and longest wait for a decision that is due by the clock.
+/// Bounds of the wait for the controller's next deadline.
 const SHORTEST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// All brokers of this process, their topics, and the controller that decides on them.
+/// The standalone control plane: the brokers of this process, their topics, and the controller.
 pub struct Embedded {
     store: Mutex<Store>,
     images: watch::Sender<Arc<ClusterImage>>,
-    /// By broker.
+    /// Desired listeners, by broker id.
     listeners: Mutex<BTreeMap<i32, watch::Sender<WantedListeners>>>,
-    /// Told where a KafkaMirror may have changed.
+    /// Notified when a KafkaMirror may have changed.
     mirrors_changed: Notify,
 }
 
 impl Embedded {
-    /// The cluster whose objects are in `files`; a new one of that id where there are none.
+    /// Loads the cluster from `files`, or creates one with this `id` if there is none.
     ///
     /// # Errors
-    /// An object that cannot be read or written.
+    /// An object cannot be read or written.
     pub fn open(files: ObjectFiles, id: Uuid) -> Result<Embedded, FileError> {
         let store = Store::load(files, id)?;
         let images = watch::Sender::new(store.image());
@@ -81,32 +82,32 @@ impl Embedded {
         })
     }
 
-    /// Has a broker serve these listeners from now on.
+    /// Sets the listeners that a broker should serve.
     pub fn set_listeners(&self, broker: i32, wanted: WantedListeners) {
         self.listeners.lock().entry(broker).or_default().send_replace(wanted);
     }
 
-    /// The cluster's id, for data directories and clients.
+    /// Returns the cluster id.
     pub fn cluster_id(&self) -> Arc<str> {
         self.store.lock().image().cluster_id.clone()
     }
 
-    /// The KafkaCluster that was applied last, or the one that this process made for itself.
+    /// Returns the KafkaCluster that was applied last, or the default one.
     pub fn cluster(&self) -> KafkaCluster {
         self.store.lock().cluster().clone()
     }
 
-    /// Whether a user has applied a KafkaCluster.
+    /// Returns whether a user has applied a KafkaCluster.
     pub fn is_applied(&self) -> bool {
         self.store.lock().is_applied()
     }
 
-    /// Number of topics.
+    /// Returns the number of topics.
     pub fn topics(&self) -> usize {
         self.store.lock().topics()
     }
 
-    /// How many brokers there are to be, and the settings that they are all started with.
+    /// Sets the desired number of brokers and their startup config.
     ///
     /// # Errors
     /// The object cannot be written.
@@ -114,10 +115,11 @@ impl Embedded {
         self.store.lock().set_brokers(brokers, config)
     }
 
-    /// Adds a broker that has started; the answer is its broker epoch, one more than at its last start.
+    /// Registers a started broker and returns its broker epoch, which is normally one more than at its last
+    /// start.
     ///
-    /// `same_life`: it goes on in the broker epoch that it had, so that leader epochs stay as they are. Only where it
-    /// was stopped in order, and no other broker has led meanwhile.
+    /// If `same_life` is true, the broker keeps its epoch, so that leader epochs do not change. This is only
+    /// safe after a clean shutdown, if no other broker has led since.
     pub fn register(&self, id: i32, info: BrokerInfo, generation: Generation, same_life: bool) -> i64 {
         let mut store = self.store.lock();
         let epoch = match store.last_epoch(id).filter(|_| same_life) {
@@ -144,22 +146,22 @@ impl Embedded {
         epoch
     }
 
-    /// The ids of the brokers; where there is one, the others are numbered from it on.
+    /// Sets the broker ids. If only one is given, the others are numbered consecutively from it.
     pub fn set_broker_ids(&self, ids: &[i32]) {
         self.store.lock().set_broker_ids(ids);
     }
 
-    /// What there is to take over from Apache Kafka in a broker's data directories.
+    /// Returns the Apache Kafka topics in a broker's data directories that can be adopted.
     ///
     /// # Errors
-    /// One of them cannot be read.
+    /// A directory cannot be read.
     pub fn look_for_kafka(&self, dirs: &LogDirs) -> Result<Option<Adoption>, String> {
         let store = self.store.lock();
         Adoption::find(dirs, store.kafka_position(), store.is_fresh())
     }
 
-    /// Makes objects for topics that are taken over, and puts back what Kafka has set aside; the answer is those that
-    /// are new here. Their partitions follow by [`Embedded::decide_adopted`].
+    /// Creates KafkaTopics for adopted topics and restores directories that Kafka marked as stray. Returns
+    /// the ids of the new topics. [`Embedded::decide_adopted`] creates their partitions.
     ///
     /// # Errors
     /// An object cannot be written, or a directory cannot be renamed.
@@ -172,7 +174,8 @@ impl Embedded {
         Ok(new)
     }
 
-    /// As [`Embedded::decide`], with topics that were taken over by the broker `me`, in its life `epoch`.
+    /// Like [`Embedded::decide`], and makes broker `me`, in broker epoch `epoch`, the leader of the adopted
+    /// partitions.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -190,8 +193,7 @@ impl Embedded {
         decided
     }
 
-    /// A broker that runs is to be rid of what it leads (`draining`), or does not run any more. What follows is decided
-    /// at once.
+    /// Updates whether a broker is alive and `draining` its leadership, and runs the controller.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -200,7 +202,7 @@ impl Embedded {
         self.decide()
     }
 
-    /// Makes every decision that is due, then shows the result to the brokers.
+    /// Runs the controller and publishes the resulting image.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -211,7 +213,7 @@ impl Embedded {
         decided
     }
 
-    /// Waits until it may be time for [`Embedded::decide`] although nothing changed.
+    /// Waits until a controller deadline may require [`Embedded::decide`].
     pub async fn until_due(&self) {
         let begun = Instant::now();
         let mut images = self.images.subscribe();
@@ -219,29 +221,29 @@ impl Embedded {
             let due = Instant::now() + self.time_left();
             tokio::select! {
                 () = sleep_until(due.clamp(begun + SHORTEST_WAIT, begun + LONGEST_WAIT)) => return,
-                // What changed may be due sooner.
+                // A change may have brought the deadline forward.
                 _ = images.changed() => {}
             }
         }
     }
 
-    /// How long until the next decision that is due by the clock.
+    /// Returns the time until the controller's next deadline.
     fn time_left(&self) -> Duration {
         let mut store = self.store.lock();
         if !store.controller().wanted_log_ends().is_empty() {
             return SHORTEST_WAIT;
         }
         let Some(due) = store.next_deadline() else { return LONGEST_WAIT };
-        // It fails for a time that has passed.
+        // The conversion fails if the deadline has passed.
         Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default()
     }
 
-    /// Which brokers have to say how far which logs go, each with the leader epoch that is to be refused.
+    /// Returns the partitions whose log end each broker must report, with the leader epoch to fence.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         self.store.lock().controller().wanted_log_ends()
     }
 
-    /// What a broker said of its logs; it counts at the next [`Embedded::decide`].
+    /// Records a broker's log ends for the next [`Embedded::decide`].
     pub fn apply_log_ends(&self, broker: i32, reports: BTreeMap<PartitionKey, Report>) {
         let mut store = self.store.lock();
         for (key, report) in reports {
@@ -249,11 +251,11 @@ impl Embedded {
         }
     }
 
-    /// Applies objects as `kubectl apply` would; what is the same already is left alone. Answers what changed, in
-    /// words. What follows for partitions is decided once brokers have registered, by [`Embedded::decide`].
+    /// Applies objects like `kubectl apply`, and returns a line for each one that changed.
+    /// [`Embedded::decide`] updates the partitions once brokers have registered.
     ///
     /// # Errors
-    /// What can never be, such as fewer partitions than before; nothing is applied then.
+    /// A change is invalid, such as a lower partition count. Nothing is applied then.
     pub fn apply(&self, manifests: &[Manifest]) -> Result<Vec<String>, String> {
         let mut store = self.store.lock();
         let changes = apply::apply(&mut store, manifests);
@@ -272,7 +274,8 @@ impl Embedded {
         Ok(())
     }
 
-    /// Takes each mirror one step further by what brokers report. Answers when the next step is due, unless there is no mirror.
+    /// Advances each mirror based on broker reports. Returns the time until the next step, or `None` if there
+    /// are no mirrors.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -298,7 +301,7 @@ impl Embedded {
         self.mirrors_changed.notified().await;
     }
 
-    /// Runs a change under the lock, then the decisions that follow from it.
+    /// Runs a change under the lock, then runs the controller.
     fn change<T>(&self, change: impl FnOnce(&mut Store) -> Result<T, Refusal>) -> Result<T, Refusal> {
         block_in_place(|| {
             let mut store = self.store.lock();
@@ -325,7 +328,7 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| store.create(topic)) })
     }
 
-    /// With one round of decisions for all: each writes the states of hundreds of partitions.
+    /// Runs the controller once for all topics, because each run writes the states of hundreds of partitions.
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
         Box::pin(async move {
             let count = topics.len();
@@ -458,7 +461,7 @@ impl ControlPlane for Embedded {
                 let mut store = self.store.lock();
                 let outcomes = store.change_isr(&changes);
                 if let Err(error) = store.decide() {
-                    warn!(%error, "decisions wait for the next change");
+                    warn!(%error, "cannot store controller decisions; retrying at the next change");
                 }
                 self.images.send_replace(store.image());
                 outcomes
@@ -486,7 +489,7 @@ impl ControlPlane for Embedded {
             Ok(())
         });
         if let Err(error) = decided {
-            warn!(broker, %error, "leaders stay as they are; the next change tries again");
+            warn!(broker, %error, "cannot move leadership of offline partitions; retrying at the next change");
         }
     }
 

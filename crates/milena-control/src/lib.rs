@@ -1,6 +1,14 @@
-//! Where the cluster's state lives and what decides on it: one trait, two implementations. In Kubernetes the
-//! objects are in the API server and the operator decides (`milena-control-kubernetes`);
-//! embedded, they are files and this process decides.
+//! The broker's interface to the control plane, which stores the cluster's state and makes decisions about
+//! it.
+//!
+//! - [`ControlPlane`] is the interface. In Kubernetes (`milena-control-kubernetes`), objects are in the API
+//!   server and the operator decides. In standalone mode ([`embedded::Embedded`]), they are files and this
+//!   process decides.
+//! - [`cluster::ClusterImage`] is an immutable snapshot of the metadata, which [`assembler::Assembler`]
+//!   builds from the objects.
+//!
+//! A change has taken effect only once an image shows it. Partition states change only by compare-and-swap
+//! (rule 1), and data is removed only after its deletion is recorded (rule 12).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,14 +54,15 @@ mod spelling;
 pub mod users;
 pub mod wanted;
 
-/// So many topics are on their way to the API server at a time.
+/// Maximum number of topics that are created concurrently.
 const TOPICS_AT_ONCE: usize = 32;
 
 /// What a broker needs from the control plane.
 ///
-/// Changes are requests: they are done once the image shows them. Nothing here is on the path of a record.
+/// Changes are requests, which are complete once the image shows them. No method is on the produce or fetch
+/// path.
 pub trait ControlPlane: Send + Sync {
-    /// The newest picture of the cluster, and a signal at each change.
+    /// Subscribes to the metadata image.
     fn image(&self) -> watch::Receiver<Arc<ClusterImage>>;
 
     /// Waits until [`ControlPlane::image`] contains every change within `scope` that was stored before this call. The caller sets
@@ -62,35 +71,36 @@ pub trait ControlPlane: Send + Sync {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// The listeners that a broker is to serve, and a signal at each change.
+    /// Subscribes to the listeners that a broker should serve.
     fn listeners(&self, broker: i32) -> watch::Receiver<WantedListeners>;
 
-    /// Makes a KafkaTopic object. The answer is its topic id.
+    /// Creates a KafkaTopic and returns its topic id.
     fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<Uuid, Refusal>>;
 
-    /// Makes many, and answers for each in order.
+    /// Creates several topics and returns the results in order.
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
         let made: Vec<_> = topics.into_iter().map(|topic| self.create_topic(topic)).collect();
         Box::pin(stream::iter(made).buffered(TOPICS_AT_ONCE).collect())
     }
 
-    /// Raises the number of partitions of a topic to `count`. `assignment`: the replicas of the new ones; empty where the
-    /// control plane is to choose.
+    /// Raises a topic's partition count to `count`. `assignment` has the replicas of the new partitions, or
+    /// is empty to let the control plane choose.
     fn grow_topic(&self, name: &str, count: i32, assignment: Moves) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Sets (some) or resets (none) topic settings; settings that are not named stay.
+    /// Sets (`Some`) or resets (`None`) topic config keys. Other keys are unchanged.
     fn alter_topic(&self, name: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Makes a topic that exists a mirror's. It keeps its id and its records.
+    /// Assigns an existing topic to a mirror. It keeps its id and records.
     fn give_to_mirror(&self, topic: Uuid, mirrored: Mirrored) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Writes a whole KafkaUser of this cluster, or deletes it (none).
+    /// Replaces a KafkaUser of this cluster, or deletes it if `spec` is `None`.
     fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// The KafkaMirrors of this cluster with their status, without `spec.source.config`.
+    /// Returns this cluster's KafkaMirrors with their status, without `spec.source.config`.
     fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>>;
 
-    /// Says which cluster is to serve a mirror's topics, and whether a cut may do without the source.
+    /// Sets which cluster should serve a mirror's topics, and whether a cutover may proceed without the
+    /// source.
     fn set_serving(
         &self,
         mirror: &str,
@@ -98,32 +108,35 @@ pub trait ControlPlane: Send + Sync {
         without_source: bool,
     ) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Sets (some) or resets (none) settings of one broker, or of all where none is named; settings that are not named stay.
+    /// Sets (`Some`) or resets (`None`) config keys of one broker, or of all if `broker` is `None`. Other
+    /// keys are unchanged.
     fn alter_brokers(
         &self,
         broker: Option<i32>,
         changes: ConfigChanges,
     ) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Sets (some) or resets (none) settings of one group, which need not be there; settings that are not named stay.
+    /// Sets (`Some`) or resets (`None`) config keys of a group, which need not exist. Other keys are
+    /// unchanged.
     fn alter_group(&self, group: &str, changes: ConfigChanges) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Changes what a user may do, `*` being everybody. Rules that are there already, or are not, are no error.
+    /// Changes a user's ACLs, where `*` means all users. Adding an existing ACL or removing a missing one
+    /// succeeds.
     fn alter_acls(&self, user: &str, changes: AclChanges) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Sets (some) or takes away (none) quotas; those that are not named stay.
+    /// Sets (`Some`) or removes (`None`) quotas. Other quotas are unchanged.
     fn alter_quotas(&self, entity: QuotaEntity, changes: QuotaChanges) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Changes what a user's passwords are checked against.
+    /// Changes a user's SCRAM credentials.
     fn alter_credentials(&self, user: &str, edit: CredentialEdit) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Has partitions of a topic moved to the replicas that are named for them (KIP-455). `replicas`: what the topic asks
-    /// for from then on of each partition, where that changes.
+    /// Reassigns partitions of a topic (KIP-455). `replicas` is the topic's new replication factor, if it
+    /// changes.
     fn reassign(&self, name: &str, moves: Moves, replicas: Option<i32>)
     -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Changes the in-sync replicas of partitions that this broker leads, each by compare-and-swap on the state that its
-    /// change names (rule 1). Answers how each attempt has ended, by its place among `changes`, as soon as it is known.
+    /// Changes the ISRs of partitions that this broker leads, each by compare-and-swap (rule 1). Calls
+    /// `answered` with each change's index and outcome as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()>;
 
     /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a former leader
@@ -134,33 +147,35 @@ pub trait ControlPlane: Send + Sync {
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
     }
 
-    /// Asks for elections in a topic: held where they are possible, in the leader epochs that they name.
+    /// Requests leader elections in a topic. Each is held if it is possible and its leader epoch is still
+    /// current.
     fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Says which partitions a broker cannot serve, because their log directory is out of service or their logs cannot
-    /// be opened: others may lead them.
+    /// Reports the partitions that a broker cannot serve because of an offline log directory or a log that
+    /// cannot be opened, so that other brokers can lead them.
     fn cannot_serve(&self, broker: i32, partitions: BTreeSet<PartitionKey>);
 
-    /// Says how many bytes replicas that are being added lack of what a broker leads. It is told when there is something
-    /// to tell anyway.
+    /// Reports the bytes that this broker still has to send to replicas being added. The value is published
+    /// with the next regular update.
     fn lacks(&self, _broker: i32, _bytes: u64) {}
 
-    /// Says how this broker fares with its bucket: `Ready`, or `Reason: message`.
+    /// Reports this broker's object storage state: `Ready`, or `Reason: message`.
     fn report_object_storage(&self, _state: String) {}
 
     /// Publishes this broker's bucket ownership tokens to the other brokers, which find them in [`Lineage::owner_tokens`].
     fn share_owner_tokens(&self, _tokens: Vec<Uuid>) {}
 
-    /// Says that a deleted topic is not to be kept any longer: this broker's disk needs the room. `uid`: of the KafkaTopic
-    /// whose deletion it was.
+    /// Purges a soft-deleted topic because this broker needs the disk space. `uid` identifies the deleted
+    /// KafkaTopic.
     fn delete_for_good(&self, _topic: Uuid, _uid: Uuid) {}
 
-    /// The newest state of a partition that this broker has seen and acted on, or been about to (rule 13).
+    /// Returns the newest state of a partition that this broker has acted on or was about to act on (rule
+    /// 13).
     fn remembered(&self, key: &PartitionKey) -> Option<PartitionState> {
         self.image().borrow().topic_by_id(key.topic_id)?.partition(key.partition).cloned()
     }
 
-    /// Topics that went without their deletion being recorded, as this broker knew them last.
+    /// Returns the last known state of topics that disappeared without a recorded deletion.
     fn missing_topics(&self) -> Vec<Arc<Topic>> {
         Vec::new()
     }
@@ -170,19 +185,20 @@ pub trait ControlPlane: Send + Sync {
         false
     }
 
-    /// The leader epoch in which an earlier life of this broker led a partition last, as far as its log may not know; -1 for
-    /// none. Where it leads in that epoch again, what it proposed then may be on its way (rule 10).
+    /// Returns the last leader epoch in which a previous incarnation of this broker led the partition, which
+    /// its log may not show, or -1. If it leads in that epoch again, its earlier proposals may still be in
+    /// flight (rule 10).
     fn led_before(&self, _key: &PartitionKey) -> i32 {
         -1
     }
 
-    /// Whether the newest state that was seen is where the next start finds it; where not, a stop is not in order
+    /// Returns whether the newest state seen is saved for the next start. If not, a shutdown is not clean
     /// (rule 13).
     fn is_remembered(&self) -> bool {
         true
     }
 
-    /// Deletes the KafkaTopic object of that topic, and no other that took its name since.
+    /// Deletes the KafkaTopic with this topic id, but not a newer one with the same name.
     fn delete_topic(&self, id: Uuid) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Deletes the KafkaTopic like [`ControlPlane::delete_topic`], but keeps the topic restorable for
@@ -215,46 +231,46 @@ pub struct IsrChange {
     pub change: Change,
 }
 
-/// Is told how the attempt has ended at one of several changes, by its place among them.
+/// A callback that receives the index and outcome of each change.
 pub type Answered<'a> = Box<dyn FnMut(usize, Outcome) + Send + 'a>;
 
-/// Settings to set or, where there is no value, to reset to their default.
+/// Config keys to set or, if the value is `None`, to reset to their default.
 pub type ConfigChanges = BTreeMap<String, Option<String>>;
 
-/// A topic as a client asks for it, checked against the settings' table.
+/// A validated request to create a topic.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
-    /// Kafka's name.
+    /// Kafka topic name.
     pub name: String,
     /// Number of partitions, 1 or more.
     pub partitions: i32,
-    /// Replicas of each partition, 1 or more; none: the cluster's default.
+    /// Replication factor, 1 or more, or `None` for the cluster's default.
     pub replicas: Option<i32>,
-    /// The replicas of each partition; empty where the control plane is to choose.
+    /// Replicas by partition. If empty, the control plane chooses them.
     pub assignment: Moves,
-    /// Settings that differ from the defaults.
+    /// Topic config overrides.
     pub config: Config,
-    /// The deleted topic that comes back by it, with all that it had.
+    /// The soft-deleted topic to restore, if any.
     pub earlier: Option<Earlier>,
-    /// Where it follows a topic of another cluster.
+    /// The source topic, if this topic is mirrored.
     pub mirrored: Option<Mirrored>,
 }
 
-/// A deleted topic that is to come back.
+/// A soft-deleted topic to restore.
 #[derive(Clone, Debug)]
 pub struct Earlier {
-    /// Its id.
+    /// Topic id.
     pub id: Uuid,
-    /// The id of the topic whose place it takes.
+    /// Id of the existing topic that it replaces.
     pub replaces: Option<Uuid>,
-    /// The name of its KafkaTopic, where that may be the same again.
+    /// Name of its former KafkaTopic, if that name can be reused.
     pub object: Option<String>,
-    /// What its KafkaTopic has to say, its id among that.
+    /// Annotations for its KafkaTopic, including the topic id.
     pub annotations: BTreeMap<String, String>,
 }
 
 impl NewTopic {
-    /// What its KafkaTopic tells the operator beside its spec.
+    /// Returns the annotations for the topic's KafkaTopic.
     pub fn annotations(&self) -> Option<BTreeMap<String, String>> {
         if let Some(earlier) = &self.earlier {
             return Some(earlier.annotations.clone());
@@ -267,18 +283,18 @@ impl NewTopic {
     }
 }
 
-/// Why a request was not carried out: Kafka's error and a message for the client.
+/// A rejected request: a Kafka error code and a message for the client.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
     /// Kafka's error code.
     pub code: ResponseError,
-    /// What was wrong, with the wrong value.
+    /// What was wrong, including the offending value.
     pub message: String,
 }
 
 impl Refusal {
-    /// A refusal with that code and message.
+    /// Creates a refusal.
     pub fn new(code: ResponseError, message: impl Into<String>) -> Refusal {
         Refusal { code, message: message.into() }
     }

@@ -1,4 +1,4 @@
-//! On which ports brokers serve clients, and how: from the document that the operator writes, or from this process.
+//! The client listeners that brokers serve, from the operator's listener document or from standalone mode.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,32 +7,32 @@ use milena_crds::listeners::ServedListeners;
 /// The listeners that a broker is to serve.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WantedListeners {
-    /// All of them; none: a single one in plain text, at the port that the command line says.
+    /// The listeners, or `None` for a single plaintext listener on the port from the command line.
     pub served: Option<Arc<ServedListeners>>,
-    /// Why newer ones cannot be used; these stay meanwhile.
+    /// Why a newer listener config was rejected. The previous one stays in use.
     pub refused: Option<String>,
 }
 
-/// Reads the document, and tries whether all that it says can be served.
+/// Parses and validates the listener document.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// The document is invalid.
 pub fn read(text: &[u8]) -> Result<ServedListeners, String> {
     let served: ServedListeners = serde_json::from_slice(text)
-        .map_err(|error| format!("what the operator wrote cannot be read: {error}"))?;
+        .map_err(|error| format!("the operator's listener config cannot be read: {error}"))?;
     check(&served)?;
     Ok(served)
 }
 
-/// Tries whether all of that can be served.
+/// Checks that all listeners can be served.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// A port is used twice, or a TLS or authentication config is invalid.
 pub fn check(served: &ServedListeners) -> Result<(), String> {
     let mut ports = BTreeSet::new();
     for listener in &served.listeners {
         if !ports.insert(listener.port) {
-            return Err(format!("port {} is that of two listeners", listener.port));
+            return Err(format!("port {} is used by two listeners", listener.port));
         }
         if let Some(tls) = &listener.tls {
             let clients = tls.client_authorities.as_deref().map(str::as_bytes);

@@ -1,4 +1,4 @@
-//! What KafkaTopics and KafkaUsers say of the KafkaMirror that made them.
+//! The annotations and names that tie KafkaTopics and KafkaUsers to the KafkaMirror that created them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,22 +8,22 @@ use uuid::Uuid;
 
 /// Annotation of a mirror's KafkaTopic: the source's cluster id, the topic's id there and the KafkaMirror's uid, with slashes between them.
 pub const MIRROR_OF: &str = names::MIRROR_OF;
-/// The names of a mirror's KafkaUsers begin so.
+/// Name prefix of a mirror's KafkaUsers.
 const USER_PREFIX: &str = "mirror.";
 
-/// Which topic of which cluster a topic follows.
+/// The source of a mirrored topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The source's cluster id; empty where it tells none.
+    /// The source's cluster id, or empty if it reports none.
     pub cluster: Arc<str>,
-    /// The topic's id there; none where the source has no ids.
+    /// The topic id at the source, or `None` if the source has no topic ids.
     pub id: Option<Uuid>,
-    /// The uid of the KafkaMirror that made or claimed the topic.
+    /// The uid of the KafkaMirror that created or claimed the topic.
     pub mirror_uid: Arc<str>,
 }
 
 impl Origin {
-    /// As the annotation has it, and a broker's memory.
+    /// Formats the origin for the annotation and for the broker's saved metadata.
     pub fn text(&self) -> String {
         format!(
             "{}/{}/{}",
@@ -33,7 +33,7 @@ impl Origin {
         )
     }
 
-    /// The origin in such a text.
+    /// Parses the output of [`Origin::text`].
     pub fn read(text: &str) -> Option<Origin> {
         let (there, mirror_uid) = text.rsplit_once('/')?;
         let (cluster, id) = there.rsplit_once('/')?;
@@ -41,19 +41,19 @@ impl Origin {
     }
 }
 
-/// What a topic follows.
+/// The mirror and source topic of a mirrored topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mirrored {
     /// Name of the KafkaMirror.
     pub mirror: String,
-    /// The id that a new topic gets here: the source's, where it has one and that is free.
+    /// Local id for a new topic: the source's id, if it has one and that id is unused here.
     pub id: Option<Uuid>,
     /// The topic at the source.
     pub origin: Origin,
 }
 
 impl Mirrored {
-    /// What the KafkaTopic says of it.
+    /// Returns the annotations for the KafkaTopic.
     pub fn annotations(&self) -> BTreeMap<String, String> {
         let all = [(names::MIRROR, self.mirror.clone()), (MIRROR_OF, self.origin.text())];
         let id = self.id.map(|id| (names::TOPIC_ID, id.to_string()));
@@ -61,19 +61,19 @@ impl Mirrored {
     }
 }
 
-/// The mirror that a KafkaTopic names, and the topic that it follows.
+/// Returns the mirror name and origin from a KafkaTopic's annotations.
 pub fn read_annotations(topic: &KafkaTopic) -> (Option<Arc<str>>, Option<Origin>) {
     let annotations = topic.annotations();
     let origin = annotations.get(MIRROR_OF).and_then(|text| Origin::read(text));
     (topic.mirror().map(Arc::from), origin)
 }
 
-/// The name of the KafkaUser that holds what a mirror's source says of a user.
+/// Returns the name of the KafkaUser that holds a user's mirrored ACLs and quotas.
 pub fn user_object(mirror: &str, user: &str) -> String {
     names::object_name(&format!("{USER_PREFIX}{mirror}.{user}"))
 }
 
-/// Whether a KafkaUser is a mirror's. The mirror would take away what clients added there.
+/// Returns whether a KafkaUser belongs to a mirror, which would revert clients' changes to it.
 pub fn is_user_of_mirror(object: &str, user: &str) -> bool {
     object.starts_with(USER_PREFIX) && !user.to_ascii_lowercase().starts_with(USER_PREFIX)
 }

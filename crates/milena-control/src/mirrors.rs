@@ -1,11 +1,11 @@
-//! What both control planes tell Kafka clients of KafkaMirrors.
+//! Helpers that both control planes use to present KafkaMirrors to Kafka clients.
 
 use kafka_protocol::ResponseError;
 use milena_crds::{KafkaMirror, names};
 
 use crate::Refusal;
 
-/// The object without what may hold a password: settings of the source, and what kubectl keeps of them.
+/// Strips everything that may contain a password: the source's config and kubectl's copies of it.
 pub fn without_secrets(mut mirror: KafkaMirror) -> KafkaMirror {
     mirror.spec.source.config.clear();
     mirror.metadata.managed_fields = None;
@@ -17,7 +17,7 @@ pub fn without_secrets(mut mirror: KafkaMirror) -> KafkaMirror {
     mirror
 }
 
-/// The answer to a client that names a mirror which this cluster does not have.
+/// Returns the error for an unknown KafkaMirror.
 pub fn no_such_mirror(name: &str) -> Refusal {
     Refusal::new(
         ResponseError::ResourceNotFound,

@@ -1,4 +1,4 @@
-//! Files that nobody else may read.
+//! Files that only their owner can read.
 
 use std::{
     fs::{self, OpenOptions},
@@ -7,10 +7,10 @@ use std::{
     path::Path,
 };
 
-/// Puts this into the place of what the file has. A crash leaves the old content or the new one.
+/// Replaces a file's content atomically.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O operation failed.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let draft = path.with_extension("new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
@@ -19,16 +19,16 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::rename(&draft, path)
 }
 
-/// What the file has; none where there is no such file.
+/// Reads a file, or returns `None` if it does not exist.
 ///
 /// # Errors
-/// The disk's; the file is longer than `most` bytes.
+/// An I/O operation failed, or the file is longer than `most` bytes.
 pub fn read(path: &Path, most: u64) -> io::Result<Option<Vec<u8>>> {
     match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
         Ok(metadata) if metadata.len() > most => {
-            Err(io::Error::new(io::ErrorKind::FileTooLarge, "more bytes than are read"))
+            Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file exceeds the size limit"))
         }
         Ok(_) => fs::read(path).map(Some),
     }

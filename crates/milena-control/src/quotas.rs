@@ -1,4 +1,5 @@
-//! Quotas as Kafka's clients name them, and where they are kept: a user's own in the KafkaUser, others in the KafkaCluster.
+//! Maps Kafka's quota entities to storage: a user's own quotas are in its KafkaUser, and all others in the
+//! KafkaCluster.
 
 use std::collections::BTreeMap;
 
@@ -9,45 +10,45 @@ use milena_crds::{
 
 use crate::cluster::Users;
 
-/// What stands for clients that are not named, where quotas are by client id.
+/// Key of the default entry in quotas by client id.
 const OTHERS: &str = "<default>";
 
-/// Whom a quota is for.
+/// The user and client id that a quota applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
-    /// Which user; none: whoever it is.
+    /// The user, or `None` if the quota does not depend on it.
     pub user: Option<Whose>,
-    /// Which client id; none: whichever it is.
+    /// The client id, or `None` if the quota does not depend on it.
     pub client: Option<Whose>,
 }
 
-/// One user or client id, or those that have no quotas of their own.
+/// A specific user or client id, or the default entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Whose {
-    /// All that have none.
+    /// The default for all that have no quota of their own.
     Others,
-    /// That one.
+    /// A specific name.
     Named(String),
 }
 
-/// What can be limited.
+/// A quota type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Quota {
-    /// Bytes a second that are written.
+    /// Produced bytes per second.
     ProducerByteRate,
-    /// Bytes a second that are read.
+    /// Fetched bytes per second.
     ConsumerByteRate,
     /// Percent of a thread's time.
     RequestPercentage,
-    /// Partitions a second that are made or deleted.
+    /// Partitions created or deleted per second.
     ControllerMutationRate,
 }
 
-/// Quotas to set or, where there is no value, to take away.
+/// Quotas to set or, if the value is `None`, to remove.
 pub type QuotaChanges = BTreeMap<Quota, Option<f64>>;
 
 impl Quota {
-    /// All of them.
+    /// All quota types.
     pub const ALL: [Quota; 4] = [
         Quota::ProducerByteRate,
         Quota::ConsumerByteRate,
@@ -55,7 +56,7 @@ impl Quota {
         Quota::ControllerMutationRate,
     ];
 
-    /// Kafka's name.
+    /// Returns Kafka's config key.
     pub fn name(self) -> &'static str {
         match self {
             Quota::ProducerByteRate => "producer_byte_rate",
@@ -65,14 +66,14 @@ impl Quota {
         }
     }
 
-    /// Whether it is a whole number.
+    /// Returns whether the value must be an integer.
     pub fn is_whole(self) -> bool {
         matches!(self, Quota::ProducerByteRate | Quota::ConsumerByteRate)
     }
 
-    /// Its value among others.
+    /// Returns this quota's value in `quotas`.
     pub fn of(self, quotas: &Quotas) -> Option<f64> {
-        // Kafka's clients take numbers of bytes as floating ones: those that are that large lose their last digits.
+        // Kafka's protocol carries byte rates as floats, so very large values lose precision.
         let whole = |value: Option<i64>| value.and_then(|value| value.to_string().parse().ok());
         match self {
             Quota::ProducerByteRate => whole(quotas.producer_byte_rate),
@@ -108,13 +109,13 @@ fn whose(key: &str) -> Whose {
     if key == OTHERS { Whose::Others } else { Whose::Named(key.to_owned()) }
 }
 
-/// Changes quotas by client id; a client without any is not named.
+/// Changes a client id's quotas, removing the entry if it becomes empty.
 fn change_clients(clients: &mut BTreeMap<String, Quotas>, client: &Whose, changes: &QuotaChanges) {
     change(clients.entry(key(client).to_owned()).or_default(), changes);
     clients.retain(|_, quotas| *quotas != Quotas::default());
 }
 
-/// Changes quotas that are one user's own.
+/// Changes a user's own quotas.
 pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&Whose>, changes: &QuotaChanges) {
     match client {
         Some(client) => change_clients(&mut spec.quotas_by_client, client, changes),
@@ -125,7 +126,7 @@ pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&Whose>, changes: &Qu
     }
 }
 
-/// Changes quotas that are no single user's. `of_users`: they are for each user apart.
+/// Changes shared quotas. If `of_users` is true, they apply to each user separately.
 pub fn change_shared(
     shared: &mut SharedQuotas,
     of_users: bool,
@@ -142,7 +143,7 @@ pub fn change_shared(
     }
 }
 
-/// All quotas, and whom each is for.
+/// Returns all quotas by entity.
 pub fn all(users: &Users) -> BTreeMap<QuotaEntity, Quotas> {
     let mut all = BTreeMap::new();
     let mut add = |user: Option<Whose>, client: Option<&String>, quotas: &Quotas| {
@@ -165,18 +166,18 @@ pub fn all(users: &Users) -> BTreeMap<QuotaEntity, Quotas> {
     all
 }
 
-/// A quota that holds for a client.
+/// The quota that applies to a client.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limit {
-    /// How much.
+    /// The quota's value.
     pub value: f64,
-    /// Whether each user has it apart.
+    /// Whether each user has a separate allowance.
     pub by_user: bool,
-    /// Whether each client id has it apart.
+    /// Whether each client id has a separate allowance.
     pub by_client: bool,
 }
 
-/// What that client of a user may use: the first quota that there is, in Kafka's order.
+/// Returns the quota for a user and client id, following Kafka's order of precedence.
 pub fn limit(users: &Users, user: &str, client: &str, quota: Quota) -> Option<Limit> {
     let shared = &users.quotas;
     let own = |find: fn(&KafkaUserSpec, &str) -> Option<Quotas>, client: &str| {
@@ -237,7 +238,7 @@ mod tests {
         assert_eq!(found, expected);
     }
 
-    /// Kafka's order: what is said of a user goes before what is said of all, and that before what is said of client ids.
+    /// Kafka's precedence: the named user, then the default user, then client ids.
     #[test]
     fn the_nearest_quota_holds() {
         let bytes = |rate| Quotas { producer_byte_rate: Some(rate), ..Quotas::default() };

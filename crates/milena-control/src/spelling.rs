@@ -1,10 +1,10 @@
-//! Names of topics that are one to a folder that ignores case.
+//! Detects topic names that collide on a case-insensitive file system.
 
 use kafka_protocol::ResponseError;
 
 use crate::Refusal;
 
-/// Refuses a name that differs from one of `others` by case alone.
+/// Rejects a name that differs from one of `others` only in case.
 ///
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION with both names.
@@ -14,7 +14,7 @@ pub fn check_spelling<'a>(name: &str, mut others: impl Iterator<Item = &'a str>)
     };
     let message = format!(
         "Topic '{name}' collides with existing topic: {other}. The broker's data directory is on a file system that ignores \
-         case, where both would have one folder: choose another name."
+         case, so both would share a directory. Choose another name."
     );
     Err(Refusal::new(ResponseError::InvalidTopicException, message))
 }

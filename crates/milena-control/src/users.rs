@@ -1,4 +1,4 @@
-//! What clients change about users, and what that is in a KafkaUser.
+//! Applies clients' ACL, quota and credential changes to KafkaUsers.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,32 @@ use milena_crds::{KafkaUserSpec, credentials::UserCredentials, names, user::User
 
 use crate::quotas::{self, QuotaChanges, Whose};
 
-/// The user that stands for all.
+/// The wildcard user.
 const EVERYBODY: &str = "*";
 
-/// Rules to add to a user's and to take from them.
+/// ACLs to add to and remove from a user.
 #[derive(Clone, Debug, Default)]
 pub struct AclChanges {
-    /// Rules that the user is to have.
+    /// ACLs to add.
     pub add: Vec<Binding>,
-    /// Rules that the user is not to have.
+    /// ACLs to remove.
     pub remove: Vec<Binding>,
 }
 
-/// Changes what a user's passwords are checked against. It may be done more than once, each time on what is kept by then.
+/// Edits a user's SCRAM credentials. It may be called more than once, each time on the latest stored value.
 pub type CredentialEdit = Box<dyn Fn(&mut UserCredentials) + Send + Sync>;
 
 /// A change of one KafkaUser.
 #[derive(Clone, Debug)]
 pub enum UserEdit {
-    /// What the user may do.
+    /// A change of ACLs.
     Acls(AclChanges),
-    /// How much the user may use, by one client where one is named.
+    /// A change of quotas, optionally for one client id.
     Quotas(Option<Whose>, QuotaChanges),
 }
 
 impl UserEdit {
-    /// Whether it only takes away: nothing is to be done where there is no KafkaUser.
+    /// Returns whether the edit only removes entries, in which case a missing KafkaUser need not be created.
     pub fn only_removes(&self) -> bool {
         match self {
             UserEdit::Acls(changes) => changes.add.is_empty(),
@@ -40,7 +40,7 @@ impl UserEdit {
         }
     }
 
-    /// The part of it that concerns all further objects of a user that has several.
+    /// Returns the edit to apply to the other KafkaUsers of a user that has several.
     pub fn removals(&self) -> UserEdit {
         match self {
             UserEdit::Acls(changes) => {
@@ -53,7 +53,7 @@ impl UserEdit {
         }
     }
 
-    /// Changes what an object asks for.
+    /// Applies the edit to a spec.
     pub fn apply(&self, spec: &mut KafkaUserSpec) {
         match self {
             UserEdit::Quotas(client, changes) => quotas::change_own(spec, client.as_ref(), changes),
@@ -68,7 +68,7 @@ impl UserEdit {
     }
 }
 
-/// What a KafkaUser asks for that a broker makes for a user; `object` is the object's name.
+/// Returns the empty spec of a KafkaUser named `object` that a broker creates for `user`.
 pub fn new_spec(cluster: &str, object: &str, user: &str) -> KafkaUserSpec {
     KafkaUserSpec {
         cluster: cluster.to_owned(),
@@ -80,13 +80,13 @@ pub fn new_spec(cluster: &str, object: &str, user: &str) -> KafkaUserSpec {
     }
 }
 
-/// Names that the KafkaUser of a user may have: the second one where the first is taken.
+/// Returns the preferred name and the fallback name for a user's KafkaUser.
 pub fn object_names(cluster: &str, user: &str) -> [String; 2] {
     let first = if user == EVERYBODY { "everybody".to_owned() } else { names::object_name(user) };
     [first, names::object_name_in(cluster, user)]
 }
 
-/// Whether a KafkaUser says nothing of its user.
+/// Returns whether a KafkaUser has no authentication, ACLs or quotas.
 pub fn is_empty(spec: &KafkaUserSpec) -> bool {
     *spec
         == KafkaUserSpec {
@@ -99,13 +99,13 @@ pub fn is_empty(spec: &KafkaUserSpec) -> bool {
         }
 }
 
-/// What a user's passwords are checked against after a change; none where there is no password any more.
+/// Returns a user's credentials after an edit, or `None` if no password remains.
 pub fn edited_credentials(
     known: Option<&UserCredentials>,
     user: &str,
     edit: &CredentialEdit,
 ) -> Option<UserCredentials> {
-    // What the operator has noted of a password's Secret goes: it is another password.
+    // Drop the operator's reference to the password's Secret, because this is a different password.
     let mut credentials = UserCredentials {
         user: user.to_owned(),
         sha256: known.and_then(|known| known.sha256.clone()),

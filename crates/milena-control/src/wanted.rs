@@ -1,4 +1,4 @@
-//! What a client wants of the partitions of a topic, as its KafkaTopic tells it to the operator: by annotations.
+//! Translates clients' partition requests into the KafkaTopic annotations that the operator acts on.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,18 @@ use milena_crds::{KafkaTopic, moves::Moves, names, own::OwnReplicas};
 
 use crate::Refusal;
 
-/// Annotations to set, or to take out where there is no value.
+/// Annotations to set or, if the value is `None`, to remove.
 pub type Annotations = BTreeMap<&'static str, Option<String>>;
 
-/// More partitions, on the brokers that are named for them if some are; none where the topic has so many already.
+/// Returns the annotations for growing a topic to `count` partitions, or `None` if that has already been
+/// done.
 pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Option<Annotations>, Refusal> {
-    // The object may ask for fewer than there are.
+    // The spec may have fewer partitions than the topic really has.
     let now = topic.spec.partitions.max(topic.status.as_ref().map_or(0, |status| status.partitions));
     let refuse = |message| Err(Refusal::new(ResponseError::InvalidPartitions, message));
     if now > count {
         return refuse(format!(
-            "Topic '{}' has {now} partition(s) by now; they can grow, not shrink.",
+            "Topic '{}' now has {now} partition(s), and the count cannot be reduced.",
             topic.topic_name()
         ));
     }
@@ -30,15 +31,15 @@ pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Opti
         return Ok(Some(Annotations::new()));
     }
     if assignment.0.first_key_value().is_none_or(|(first, _)| *first != now) {
-        return refuse(format!("Topic '{}' has {now} partition(s) by now.", topic.topic_name()));
+        return refuse(format!("Topic '{}' now has {now} partition(s), which does not match the assignment.", topic.topic_name()));
     }
     all.0.extend(assignment.0.clone());
     let own = own_replicas(topic, assignment, topic.spec.replicas);
     Ok(Some([(names::ASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()))
 }
 
-/// Partitions that are to move, in a topic that asks for `replicas` from then on. What was asked before and has not
-/// begun is kept.
+/// Returns the annotations for a reassignment, where `replicas` is the topic's new replication factor.
+/// Earlier requests that have not started are kept.
 pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) -> Annotations {
     let mut all = noted(topic, names::REASSIGN);
     all.0.extend(moves.0.clone());
@@ -46,12 +47,13 @@ pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) ->
     [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()
 }
 
-/// Partitions that have another number of replicas than the topic asks for; none where it asks for no number.
+/// Returns the annotation for partitions whose replica count differs from `replicas`, or `None` if that is
+/// unset.
 fn own_replicas(topic: &KafkaTopic, placed: &Moves, replicas: Option<i32>) -> Option<String> {
     OwnReplicas::of(topic.metadata.annotations.as_ref(), replicas?).with(placed).text()
 }
 
-/// Changes the annotations of an object that is at hand.
+/// Applies annotations to a local copy of a KafkaTopic.
 pub fn annotate(topic: &mut KafkaTopic, annotations: Annotations) {
     for (name, value) in annotations {
         match value {
@@ -61,7 +63,7 @@ pub fn annotate(topic: &mut KafkaTopic, annotations: Annotations) {
     }
 }
 
-/// What an annotation asks for already.
+/// Parses the moves that an annotation already requests.
 fn noted(topic: &KafkaTopic, annotation: &str) -> Moves {
     topic.annotations().get(annotation).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
@@ -94,13 +96,13 @@ mod tests {
         topic.spec.partitions = 3;
         assert_eq!(topic.annotations()[names::ASSIGN], "1=0,1;2=2");
         assert_eq!(topic.annotations()[names::OWN_REPLICAS], "2=2");
-        // An answer that was lost: what is asked again is done.
+        // A retry after a lost response succeeds without a change.
         assert_eq!(growth(&topic, 3, &assignment).unwrap(), None);
-        // Another client was faster: these are other partitions now.
+        // Another client grew the topic first, so this assignment no longer matches.
         let others = Moves([(1, vec![1]), (2, vec![1]), (3, vec![1])].into());
         assert_eq!(growth(&topic, 4, &others).unwrap_err().code, ResponseError::InvalidPartitions);
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);
-        // Its object was changed to fewer since, which the topic does not follow.
+        // The spec was lowered since, but the topic does not shrink.
         topic.spec.partitions = 1;
         topic.status = Some(KafkaTopicStatus { partitions: 3, ..KafkaTopicStatus::default() });
         assert_eq!(growth(&topic, 2, &Moves::default()).unwrap_err().code, ResponseError::InvalidPartitions);
@@ -117,7 +119,7 @@ mod tests {
         annotate(&mut topic, wanted);
         assert_eq!(topic.annotations()[names::REASSIGN], "0=1;1=1,2");
         assert_eq!(topic.annotations()[names::OWN_REPLICAS], "2=0");
-        // The others follow, and the topic asks for what they have.
+        // The topic's replication factor changes to match the reassigned partitions.
         let wanted = reassignment(&topic, &move_to(1, &[1]), Some(1));
         annotate(&mut topic, wanted);
         assert!(!topic.annotations().contains_key(names::OWN_REPLICAS));

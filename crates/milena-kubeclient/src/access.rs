@@ -1,4 +1,4 @@
-//! Where the API server is, and how a client proves itself to it.
+//! The API server's address, and the credentials for it.
 
 use std::{
     env, fmt,
@@ -15,17 +15,17 @@ use crate::{Error, kubeconfig};
 /// The environment variable with the host of a pod's own API server.
 pub const SERVICE_HOST: &str = "KUBERNETES_SERVICE_HOST";
 const SERVICE_PORT: &str = "KUBERNETES_SERVICE_PORT";
-/// How long a connection may take, unless it is said.
+/// Default time limit for connecting.
 const CONNECT: Duration = Duration::from_secs(30);
 
 /// How the API server is reached.
 #[derive(Clone)]
 pub struct Access {
-    /// Its address; requests go below its path, where it has one.
+    /// The server's URL. Its path, if any, is a prefix for all requests.
     pub server: Uri,
-    /// The name that its certificate has to bear, where it is not the address's.
+    /// The name to verify in the server's certificate, if it differs from the URL's host.
     pub server_name: Option<String>,
-    /// Whose certificates are believed.
+    /// The trusted CAs.
     pub trust: Trust,
     /// The URL of an HTTP, HTTPS or SOCKS5 proxy, which may contain a password.
     pub proxy: Option<Secret>,
@@ -33,48 +33,48 @@ pub struct Access {
     pub user: Box<AuthInfo>,
     /// A token that replaces the credentials in `user`.
     pub token: Token,
-    /// A certificate of the client.
+    /// A client certificate.
     pub identity: Option<Identity>,
     /// A credential plugin that replaces all other credentials.
     pub plugin: Option<Box<Plugin>>,
     /// The namespace of this process, or of the kubeconfig's context.
     pub namespace: String,
-    /// How long connecting may take, TLS included.
+    /// Time limit for connecting, including the TLS handshake.
     pub connect: Duration,
-    /// How long an answer may take to begin, which is soon for a watch, too; no limit if none.
+    /// Time limit for the response headers, which also arrive promptly for a watch. `None` means no limit.
     pub answer: Option<Duration>,
-    /// How long nothing may come while an answer is awaited or a watch lasts; no limit if none.
+    /// Read timeout during a response or a watch. `None` means no limit.
     pub silence: Option<Duration>,
 }
 
-/// Whose certificates of the API server are believed.
+/// The CAs that are trusted to sign the API server's certificate.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// The authorities that this machine believes.
+    /// The system's trust store.
     System,
-    /// These authorities, as PEM.
+    /// These CA certificates, in PEM.
     Authorities(Vec<u8>),
-    /// The authorities in this file, as PEM; it is read again when Kubernetes may have replaced it.
+    /// The CA certificates in this PEM file, which is reloaded because Kubernetes may rotate it.
     File(PathBuf),
-    /// Anyone's. For tests.
+    /// Any certificate. For tests.
     Anyone,
 }
 
-/// How a client proves itself.
+/// A bearer token.
 #[derive(Clone, Debug)]
 pub enum Token {
-    /// Not by a token.
+    /// No token.
     None,
-    /// By this one.
+    /// A static token.
     Fixed(Secret),
-    /// By the one in this file, which is read again before Kubernetes lets it expire.
+    /// The token in this file, which is reloaded before it expires.
     File(PathBuf),
 }
 
 /// A certificate and its key.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The certificate and those between it and the authority's, as PEM.
+    /// The certificate and its intermediates, in PEM.
     pub certificates: Vec<u8>,
     /// The key, as PEM.
     pub key: Secret,
@@ -102,7 +102,7 @@ impl fmt::Debug for Access {
     }
 }
 
-/// A text that no log shows.
+/// A string that is redacted in `Debug` output.
 #[derive(Clone)]
 pub struct Secret(pub String);
 
@@ -113,7 +113,7 @@ impl fmt::Debug for Secret {
 }
 
 impl Access {
-    /// An API server at that address, that nothing else is known of.
+    /// Returns the default configuration for an API server at this URL.
     pub fn to(server: Uri) -> Access {
         Access {
             server,
@@ -131,11 +131,11 @@ impl Access {
         }
     }
 
-    /// As kubectl and pods find it: the kubeconfig that KUBECONFIG names, else `~/.kube/config` where there is one,
-    /// else the service account of the pod.
+    /// Finds the configuration as kubectl and pods do: from `KUBECONFIG`, else `~/.kube/config`, else the
+    /// pod's service account.
     ///
     /// # Errors
-    /// When there is none of them, or what there is cannot be used.
+    /// There is no configuration, or it is invalid.
     pub fn find() -> Result<Access, Error> {
         Access::select(None, None)
     }

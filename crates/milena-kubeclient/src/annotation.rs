@@ -1,4 +1,4 @@
-//! Requests in annotations: a program that has carried one out takes it away.
+//! Updates or removes a request annotation after the request has been handled.
 
 use std::fmt::Debug;
 
@@ -14,20 +14,20 @@ use serde_json::{Value, json};
 pub struct Annotation<'a> {
     /// Name of the object.
     pub object: &'a str,
-    /// Its uid.
+    /// Uid of the object.
     pub uid: Option<&'a str>,
     /// Name of the annotation.
     pub name: &'a str,
-    /// What it said.
+    /// The value that was read.
     pub value: &'a str,
 }
 
 impl Annotation<'_> {
-    /// Puts another value in its place, or takes it out where there is none. The answer is the object as it is then.
+    /// Replaces the value, or removes the annotation if `value` is `None`. Returns the updated object.
     ///
     /// # Errors
-    /// The API server refuses it where the annotation says something else by now, or another object has the name: a newer
-    /// request stays.
+    /// The API server rejects the patch if the value or the object's uid has changed, so a newer request is
+    /// never lost.
     pub async fn replace<K>(&self, api: &Api<K>, manager: &str, value: Option<&str>) -> Result<K, kube::Error>
     where
         K: Clone + DeserializeOwned + Debug,

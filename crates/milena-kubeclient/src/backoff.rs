@@ -1,4 +1,4 @@
-//! How long a watch that failed waits before it asks again.
+//! The backoff of failed watches.
 
 use std::{fmt, time::Duration};
 
@@ -8,14 +8,14 @@ use kube::runtime::{
     watcher::ExponentialBackoff,
 };
 
-/// Short at first, for an API server that is back is wanted soon. Chance adds up to as much again to each wait, so that brokers do
-/// not come back all at once.
+/// Starts short, so that watches resume soon after the API server returns. Jitter adds up to 100%, so that
+/// brokers do not all reconnect at once.
 const WATCH_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(50))
     .with_max_delay(Duration::from_millis(1500))
     .with_jitter()
     .without_max_times();
-/// After so long without a failure the next one is the first again.
+/// Time without failures after which the backoff resets.
 const FAILURES_FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 
 /// kube's backoff with waits from 0.1 s to 3 s. Its `default_backoff` waits for up to a minute, which would delay failover.
@@ -42,7 +42,8 @@ impl Iterator for WatchBackoff {
 }
 
 impl Backoff for WatchBackoff {
-    /// kube calls this for every event, also for the one that comes before the API server was asked: no sign that it works.
+    /// Does nothing. kube calls this for every event, including the one before the first request, which does
+    /// not indicate success.
     fn reset(&mut self) {}
 }
 

@@ -20,18 +20,18 @@ use crate::{
     session::{ResponseFuture, Session, describe_auth_error, effective_user},
 };
 
-/// A client of that API server. `agent` is how it calls itself: a name and a version.
+/// Creates a client. `agent` is its user agent: a name and a version.
 ///
 /// # Errors
-/// When tokens, certificates or keys cannot be read.
+/// A token, certificate or key cannot be read.
 pub fn client(access: &Access, agent: &'static str) -> Result<kube::Client, Error> {
     Ok(builder(access, agent)?.build())
 }
 
-/// As [`client`], to lay something over it.
+/// Like [`client`], but returns the builder so that the caller can add layers.
 ///
 /// # Errors
-/// When tokens, certificates or keys cannot be read.
+/// A token, certificate or key cannot be read.
 pub fn builder(access: &Access, agent: &'static str) -> Result<ClientBuilder<impl Asks + use<>>, Error> {
     if !matches!(access.server.scheme_str(), Some("http" | "https")) {
         return Err(Error::Address(access.server.host().unwrap_or_default().to_owned()));
@@ -42,13 +42,13 @@ pub fn builder(access: &Access, agent: &'static str) -> Result<ClientBuilder<imp
     Ok(ClientBuilder::new(Retry::new(RetryPolicy::server_retry(), service), access.namespace.clone()))
 }
 
-/// Whether no connection was made, so that the API server cannot have done what it was asked for.
+/// Returns whether the request failed before connecting, so that it cannot have taken effect.
 pub fn never_connected(error: &kube::Error) -> bool {
     let mut causes = successors(error.source(), |&cause| cause.source());
     causes.any(|cause| cause.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect))
 }
 
-/// What takes a request and gives the API server's answer.
+/// A service that sends requests to the API server.
 pub trait Asks:
     Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send + 'static>
     + Send

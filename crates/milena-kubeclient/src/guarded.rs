@@ -1,4 +1,4 @@
-//! An object out of a list or a watch that may not fit its type: one that does not fit hides no other.
+//! Tolerant deserialization for lists and watches, so that one invalid object does not hide the others.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-/// The object, or why it cannot be read, with its metadata.
+/// An object, or its deserialization error and metadata.
 ///
-/// It is kube's `DeserializeGuard`, but for the way there: that one reads an object into a tree of values, copies the
-/// tree, and makes the object of the copy, which is most of what a broker does while it learns of thousands of new leaders.
+/// This is a faster `DeserializeGuard`. kube's version parses into a value tree and clones it, which would
+/// dominate a broker's CPU time while it receives thousands of leader changes.
 #[derive(Clone, Debug)]
 pub struct Guarded<K>(pub Result<K, InvalidObject>);
 
-/// What can be read of every object.
+/// The part of an object that can always be parsed.
 #[derive(Deserialize)]
 struct Named {
     #[serde(default)]

@@ -22,35 +22,35 @@ pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
 pub use patience::{LONGEST_WRITE, Patience};
 
-/// Why there is no client of the API server.
+/// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Neither a kubeconfig nor a pod's environment.
     #[error(
-        "no Kubernetes API server is known: set KUBECONFIG to a kubeconfig file, or run in a pod, where {} is set",
+        "no Kubernetes API server is configured: set KUBECONFIG to a kubeconfig file, or run in a pod, where {} is set",
         access::SERVICE_HOST
     )]
     Unknown,
     /// A file cannot be read.
     #[error("cannot read {}: {error}", path.display())]
     File {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         error: io::Error,
     },
-    /// A file is no kubeconfig.
-    #[error("{} is no kubeconfig: {error}", path.display())]
+    /// A file is not a valid kubeconfig.
+    #[error("{} is not a valid kubeconfig: {error}", path.display())]
     Syntax {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// Where and why, without what stands there: it may be a secret.
+        /// The position and cause, without the offending value, which may be a secret.
         error: String,
     },
     /// A kubeconfig lacks something, or asks for what is not supported.
     #[error("kubeconfig: {0}")]
     Kubeconfig(String),
-    /// A credential plugin gives no credentials.
+    /// A credential plugin failed.
     #[error("the kubeconfig's credential plugin {command} {problem}")]
     Plugin {
         /// The program.
@@ -58,18 +58,18 @@ pub enum Error {
         /// What is wrong with it.
         problem: String,
     },
-    /// The API server's address is none.
-    #[error("'{0}' is no address of an API server")]
+    /// The API server's address is invalid.
+    #[error("'{0}' is not a valid API server address")]
     Address(String),
-    /// A token that HTTP cannot carry.
-    #[error("the token for the API server has characters that no token has")]
+    /// The token is not a valid HTTP header value.
+    #[error("the token for the API server contains invalid characters")]
     Token,
     /// Certificates or a key cannot be read.
     #[error("{of}: {error}")]
     Pem {
-        /// Where they are from.
+        /// The source of the PEM data.
         of: String,
-        /// Why.
+        /// The parse error.
         error: milena_certificates::NotPem,
     },
     /// kube rejected the configuration.
@@ -78,7 +78,7 @@ pub enum Error {
     /// TLS cannot be set up.
     #[error("TLS to the API server: {0}")]
     Tls(#[from] rustls::Error),
-    /// Certificates of authorities that cannot check a server.
+    /// The CA certificates cannot be used to verify a server.
     #[error("TLS to the API server: {0}")]
     Verifier(#[from] rustls::client::VerifierBuilderError),
 }

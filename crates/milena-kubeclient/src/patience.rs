@@ -1,5 +1,6 @@
-//! How long a write is waited for. One without an answer has a dead connection, which is best left soon; or it waits for an admission
-//! webhook that hangs, and is lost each time that its client leaves. So the first is given up soon, and those after it are waited for.
+//! An adaptive timeout for writes. A write without a response has either a dead connection, which should be
+//! abandoned quickly, or a hanging admission webhook, in which case it is lost whenever the client gives up.
+//! So the first write times out quickly, and later ones wait longer.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -8,9 +9,9 @@ use std::{
 
 use tokio::time::{Instant, timeout};
 
-/// An API server gives a write 34 seconds, its webhooks included.
+/// Timeout for slow writes. The API server allows a write 34 seconds, including its webhooks.
 pub const LONGEST_WRITE: Duration = Duration::from_secs(35);
-/// Writes count as slow for so long after one was.
+/// Time after a slow write during which the long timeout applies.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// The time limit of one kind of write.
@@ -21,13 +22,14 @@ pub struct Patience {
 }
 
 impl Patience {
-    /// Gives up after `usual`, unless writes are slow.
+    /// Creates a timeout of `usual`, which is extended while writes are slow.
     #[must_use]
     pub const fn new(usual: Duration) -> Self {
         Self { usual, slow_at: Mutex::new(None) }
     }
 
-    /// The answer, if it comes in time. Without one it is not known whether the write was done.
+    /// Returns the result of `write`, or `None` on a timeout, in which case the write may still have
+    /// happened.
     pub async fn wait_for<T>(&self, write: impl Future<Output = T>) -> Option<T> {
         let began = Instant::now();
         let answer = timeout(self.limit(began), write).await.ok();

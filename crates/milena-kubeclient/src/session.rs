@@ -111,7 +111,7 @@ async fn await_response(
         }
         Err(_) => io::Error::new(
             io::ErrorKind::TimedOut,
-            format!("the API server gives no answer within {limit:?}"),
+            format!("the API server did not respond within {limit:?}"),
         )
         .into(),
     };

@@ -1,4 +1,4 @@
-//! The address that a client is told for a broker, and what the client's own address says about the way that it came.
+//! Chooses the broker addresses to advertise to a client, and detects port-forwards and mesh sidecars.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -11,29 +11,30 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 const SIDECAR: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6)), IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 6))];
 
-/// How brokers are named to clients.
+/// How broker addresses are advertised to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advertised {
-    /// As the client's listener says, else as registered; where neither names a host, the address on which the client reached
-    /// this broker.
+    /// The address from the client's listener, or else the registered one. If neither has a host, the address
+    /// on which the client reached this broker.
     AsRegistered,
-    /// The same, except to clients that come from localhost to localhost: inside a pod that is `kubectl port-forward`, whose user has
-    /// broker N on localhost, N above the listener's port.
+    /// Like `AsRegistered`, except for loopback connections. In a pod these come from `kubectl port-forward`,
+    /// and broker N is advertised as localhost with the listener's port plus N.
     ForwardedOnLoopback,
     /// As registered, in a pod whose sidecar connects from localhost to localhost, exactly as a port-forward does.
     ProxiedOnLoopback,
 }
 
 impl Advertised {
-    /// Whether the client came through `kubectl port-forward`. A sidecar connects from another address, or to the pod's.
+    /// Returns whether the client uses `kubectl port-forward`. A sidecar connects from another address, or to
+    /// the pod IP.
     fn is_port_forward(self, peer: &Peer) -> bool {
         self == Advertised::ForwardedOnLoopback
             && LOCALHOST.contains(&peer.remote.ip())
             && peer.local.ip().is_loopback()
     }
 
-    /// Whether the address is that of a mesh's proxy in this pod, and so stands for any number of clients. Linkerd's proxy has
-    /// the pod's own address.
+    /// Returns whether the peer is a mesh proxy in this pod, which may represent any number of clients.
+    /// Linkerd's proxy connects from the pod IP.
     pub fn is_sidecar(self, peer: &Peer) -> bool {
         let from = peer.remote.ip();
         self != Advertised::AsRegistered
@@ -41,7 +42,7 @@ impl Advertised {
             && (SIDECAR.contains(&from) || LOCALHOST.contains(&from) || from == peer.local.ip())
     }
 
-    /// Host and port of broker `id` for that client.
+    /// Returns the host and port of broker `id` to advertise to `peer`.
     pub fn to(self, peer: &Peer, id: i32, broker: &BrokerInfo) -> (String, u16) {
         if self.is_port_forward(peer) {
             let port = u16::try_from(id).ok().and_then(|id| peer.listener.port.checked_add(id));
@@ -51,7 +52,7 @@ impl Advertised {
         if let Some(address) = addresses.get(&id) {
             return (host_for(address, peer.local), address.port);
         }
-        // A broker that is new, and has no address from outside yet.
+        // A new broker may not have an external address yet.
         let port = if addresses.is_empty() { broker.port } else { peer.listener.port };
         match &broker.host {
             Some(host) => (host.to_string(), port),
@@ -113,7 +114,7 @@ mod tests {
             ("Linkerd", ForwardedOnLoopback, "10.98.1.8", "10.98.1.8", "demo", true),
             ("Istio ambient", ForwardedOnLoopback, "10.98.1.7", "10.98.1.8", "demo", false),
             ("Consul", ProxiedOnLoopback, "127.0.0.1", "127.0.0.1", "demo", true),
-            ("a laptop", AsRegistered, "127.0.0.1", "127.0.0.1", "demo", false),
+            ("standalone", AsRegistered, "127.0.0.1", "127.0.0.1", "demo", false),
         ] {
             let client = peer(&format!("{remote}:40000"), &format!("{local}:9092"));
             let found = (rule.to(&client, 1, &demo).0, rule.is_sidecar(&client));

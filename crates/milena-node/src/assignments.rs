@@ -1,4 +1,4 @@
-//! Replicas that clients name for partitions, checked as Kafka checks them.
+//! Validates manual replica assignments the way Kafka does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use milena_control::{
 };
 use milena_crds::{moves::Moves, partition::MAX_REPLICAS};
 
-/// Whether a partition can have these replicas.
+/// Validates the replica list of one partition.
 ///
 /// # Errors
-/// Why not.
+/// The list is empty or too long, has duplicates, or names an unregistered broker.
 pub fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), String> {
     if replicas.is_empty() {
         return Err("The manual partition assignment includes an empty replica list.".to_owned());
@@ -32,7 +32,7 @@ pub fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Stri
     }
 }
 
-/// The replicas of all partitions of a new topic, and how many each has.
+/// Validates the assignment of a new topic, and returns it with its replication factor.
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT.
@@ -54,7 +54,7 @@ pub fn of_topic(image: &ClusterImage, asked: &[(i32, Vec<i32>)]) -> Result<(Move
     Ok((Moves(all), count))
 }
 
-/// The replicas of the partitions that a topic gets, in their order, of which there are `count` then.
+/// Validates the assignment of the partitions that are added to reach `count`, given in partition order.
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT.

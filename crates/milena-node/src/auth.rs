@@ -1,4 +1,4 @@
-//! What the user at the other end of a connection may do, and how much of the broker that user may take.
+//! Authorization and quotas for client connections.
 
 mod api_client;
 pub mod bindings;

@@ -1,9 +1,9 @@
-//! Coordinators of the partitions that this broker leads: the state machines of [`milena_coordinators`], each with its
-//! partition's log behind it.
+//! Runs the state machines of [`milena_coordinators`] on the internal partitions that this broker leads.
 //!
-//! A shard is loaded when this broker begins to lead its partition and unloaded when it stops; a leader epoch has one
-//! shard. Where a record is refused its state is dropped and loaded anew. Requests run on the connection's task under the
-//! shard's lock; what has to be written is appended after the lock is released, in order, by the first thread that comes.
+//! A shard is the coordinator of one partition in one leader epoch. It is loaded when this broker becomes the
+//! leader and unloaded when it loses leadership. If an append is rejected, the state is dropped and reloaded
+//! from the log. Requests run on the connection's task under the shard's lock. Their records are appended in
+//! order after the lock is released, by whichever thread gets there first.
 
 mod behind;
 mod clock;
@@ -58,14 +58,14 @@ use milena_replicas::Partition;
 
 use crate::peers::wait_for_next_leader;
 
-/// The topic whose partitions hold the groups.
+/// The topic that stores group metadata and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Requests that come while their coordinator is being loaded wait so long; most loads are done by then, and not every
-/// client that is told to ask again does it well.
+/// Maximum time that a request waits for its coordinator to load. Most loads finish sooner, and some clients
+/// handle retries badly.
 const LOAD_WAIT: Duration = Duration::from_secs(2);
 
-/// The broker that coordinates a key, such as a group's id, by the topic that keeps such keys.
+/// Returns the broker that coordinates `key`, such as a group id, in the internal topic `topic`.
 pub fn coordinator_of(image: &ClusterImage, topic: &str, key: &str) -> Option<i32> {
     image.leader(topic, partition_for(key, image.topic(topic)?.partition_count()))
 }
@@ -75,11 +75,11 @@ pub type GroupCoordinator = groups::Coordinator<oneshot::Sender<groups::Response
 
 /// All coordinators that this broker runs.
 pub struct Coordinators {
-    /// Those of groups.
+    /// Group coordinators.
     pub groups: Shards<GroupCoordinator>,
-    /// Those of transactions.
+    /// Transaction coordinators.
     pub transactions: Shards<TransactionCoordinator>,
-    /// Those of share partitions.
+    /// Share coordinators.
     pub share_state: Shards<ShareCoordinator>,
     share_turns: Turns,
     node: Arc<Node>,
@@ -88,7 +88,7 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    /// None is loaded yet.
+    /// Creates the coordinators with no shards loaded.
     pub fn new(peers: Arc<Peers>) -> Coordinators {
         Coordinators {
             groups: Shards::new(&peers),
@@ -101,34 +101,34 @@ impl Coordinators {
         }
     }
 
-    /// The way to other brokers.
+    /// Returns the connections to other brokers.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
     }
 
-    /// Says what passes transactions on to the sources of mirrors.
+    /// Sets the relay that proxies transactions to the source clusters of mirrors.
     pub fn pass_on_through(&self, relay: Weak<dyn PartitionRelay>) {
         let _ = self.relay.set(relay);
     }
 }
 
-/// What a state machine asks of this broker.
+/// The writes, replies and events that a state machine produces.
 type EffectsOf<M> = Effects<<M as Machine>::Token, <M as Machine>::Response, <M as Machine>::Event>;
 
 /// The coordinators of one kind that this broker runs.
 pub struct Shards<M: HostedMachine> {
     peers: Arc<Peers>,
     shards: RwLock<HashMap<i32, Arc<Shard<M>>>>,
-    /// Partitions whose copy here cannot be read, while another in-sync replica may be whole: others are to lead them. Where a
-    /// copy is made anew, this is no longer said of it.
+    /// Partitions whose local log is unreadable while another in-sync replica may be intact and should lead.
+    /// An entry expires when the replica is re-created.
     unreadable: Mutex<BTreeMap<PartitionKey, Weak<Partition>>>,
-    /// The broker's settings as the shards have them.
+    /// The broker config that was last applied to the shards.
     settings: Mutex<Arc<BrokerConfig>>,
-    /// Counts shards that came, were loaded, or went.
+    /// Incremented when a shard is added, loaded or removed.
     changes: watch::Sender<u64>,
 }
 
-/// What is known of the shard that a key belongs to.
+/// The result of looking up the shard of a key.
 enum Found<M: HostedMachine> {
     Here(Arc<Shard<M>>),
     Loading,
@@ -142,10 +142,10 @@ impl<M: HostedMachine> Shards<M> {
         Self { peers: peers.clone(), shards, unreadable, settings, changes: watch::Sender::new(0) }
     }
 
-    /// Lets the coordinator of a group, say, do something at once.
+    /// Runs `action` on the coordinator of `key` and returns its result without waiting for writes.
     ///
     /// # Errors
-    /// NOT_COORDINATOR, or COORDINATOR_LOAD_IN_PROGRESS after a while.
+    /// NOT_COORDINATOR, or COORDINATOR_LOAD_IN_PROGRESS if loading takes too long.
     pub async fn with<T>(
         &self,
         key: &str,
@@ -176,10 +176,10 @@ impl<M: HostedMachine> Shards<M> {
         Ok(result)
     }
 
-    /// Asks for something that has to be written, and that is answered when it is.
+    /// Runs a request on the coordinator of `key`, and returns the response once its records are committed.
     ///
     /// # Errors
-    /// As [`Coordinators::with`]; COORDINATOR_NOT_AVAILABLE where too few replicas are in sync to write anything.
+    /// As [`Shards::with`], and COORDINATOR_NOT_AVAILABLE if too few replicas are in sync.
     pub async fn ask(
         &self,
         key: &str,
@@ -188,10 +188,10 @@ impl<M: HostedMachine> Shards<M> {
         self.ask_at(self.index(key).ok_or(Unavailable::Elsewhere)?, action).await
     }
 
-    /// As [`Coordinators::ask`], of the coordinator behind one partition.
+    /// Like [`Shards::ask`], for the coordinator of partition `index`.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Shards::ask`].
     pub async fn ask_at(
         &self,
         index: i32,
@@ -206,7 +206,7 @@ impl<M: HostedMachine> Shards<M> {
         answer.await.map_err(|_| Unavailable::Elsewhere.into())
     }
 
-    /// Looks at every coordinator here, but for those whose log cannot be read.
+    /// Visits every local coordinator, skipping those whose log is unreadable.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS if one is being loaded.
@@ -220,7 +220,7 @@ impl<M: HostedMachine> Shards<M> {
         Ok(())
     }
 
-    /// Lets every coordinator here that is loaded do something.
+    /// Runs `action` on every loaded coordinator.
     pub fn act_on_each(&self, action: &mut dyn FnMut(&mut M, i64, &mut EffectsOf<M>)) {
         let shards: Vec<Arc<Shard<M>>> = self.shards.read().values().cloned().collect();
         for shard in shards {
@@ -228,7 +228,8 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// The partitions that this broker leads, each in its leader epoch; none until the coordinators of all are loaded.
+    /// Returns the partitions that this broker leads with their leader epochs, or `None` while any is
+    /// loading.
     pub fn loaded(&self) -> Option<Vec<ReadyPartition>> {
         let view = self.peers.node.view();
         let topic = view.image.topic(M::TOPIC).and_then(|topic| view.hosted.topic(topic.id));
@@ -245,7 +246,7 @@ impl<M: HostedMachine> Shards<M> {
         Some(loaded)
     }
 
-    /// Whether this broker coordinates a group, say.
+    /// Checks that this broker is the coordinator of `key`.
     ///
     /// # Errors
     /// As [`Shards::with`].
@@ -253,14 +254,15 @@ impl<M: HostedMachine> Shards<M> {
         self.shard(self.index(key).ok_or(Unavailable::Elsewhere)?).await.map(drop).map_err(Into::into)
     }
 
-    /// The partitions that another in-sync replica is to lead, for this broker's copy cannot be read.
+    /// Returns the partitions that another in-sync replica should lead because the local log is unreadable.
     fn unreadable(&self) -> BTreeSet<PartitionKey> {
         let mut unreadable = self.unreadable.lock();
         unreadable.retain(|_, replica| replica.strong_count() > 0);
         unreadable.keys().copied().collect()
     }
 
-    /// The log of a shard cannot be read: it is left out of lists, and another replica leads if there is one in sync.
+    /// Marks a shard's log as unreadable. Lists omit the shard, and another in-sync replica takes over if
+    /// there is one.
     fn mark_unreadable(&self, shard: &Shard<M>) {
         shard.mark_unreadable();
         if shard.partition.state().isr.len() > 1 {
@@ -268,12 +270,12 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// The log could be read after all.
+    /// Clears the unreadable mark after a successful load.
     fn mark_readable(&self, shard: &Shard<M>) {
         self.unreadable.lock().remove(&shard.partition.key());
     }
 
-    /// How many coordinators are here: those that serve, that are being loaded, and that cannot be.
+    /// Returns the number of shards by state.
     fn counts(&self) -> [(&'static str, usize); 3] {
         let (mut serving, mut loading, mut unreadable) = (0, 0, 0);
         for shard in self.shards.read().values() {
@@ -286,24 +288,27 @@ impl<M: HostedMachine> Shards<M> {
         [("serving", serving), ("loading", loading), ("unreadable", unreadable)]
     }
 
-    /// The partition that a key belongs to; none until this broker knows the topic, which others may know earlier.
+    /// Returns the partition of `key`, or `None` until this broker sees the topic. Other brokers may see it
+    /// earlier.
     pub fn index(&self, key: &str) -> Option<i32> {
         let view = self.peers.node.view();
         view.image.topic(M::TOPIC).map(|topic| partition_for(key, topic.partition_count()))
     }
 
-    /// This broker's replica of the partition that a key belongs to.
+    /// Returns the local replica of the partition of `key`.
     pub fn replica_of(&self, key: &str) -> Option<Arc<Partition>> {
         self.peers.node.partition(M::TOPIC, self.index(key)?)
     }
 
     async fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, Unavailable> {
-        // A client that has heard that a setting is changed may be quicker than the task that follows the view.
+        // After a config change is confirmed, a client's next request can arrive before the background task
+        // applies it.
         self.take_settings();
         if let Found::Here(shard) = self.find(index) {
             return Ok(shard);
         }
-        // The broker that sent the client here may be a step ahead: where the former coordinator has just died, this broker may be the next.
+        // The broker that sent the client here may have newer metadata: if the coordinator just died, this
+        // broker may be next.
         wait_for_next_leader(&self.peers, |image, id| image.leader(M::TOPIC, index) == Some(id)).await;
         let deadline = Instant::now() + LOAD_WAIT;
         let mut changes = self.changes.subscribe();
@@ -328,14 +333,15 @@ impl<M: HostedMachine> Shards<M> {
             Some(_) => return Found::Loading,
             None => {}
         }
-        // The view is a step ahead of the shards: one of an older leader epoch knows no member that joined elsewhere since.
+        // The shards lag behind the view. A shard of an older leader epoch would miss members that joined
+        // elsewhere since.
         match view.hosted.partition(topic.id, index) {
             Some(partition) if partition.is_leader() => Found::Loading,
             _ => Found::Elsewhere,
         }
     }
 
-    /// Wakes requests that wait for a shard, and shows how many there are now.
+    /// Wakes requests that wait for a shard, and updates the metrics.
     fn changed(&self) {
         self.changes.send_modify(|version| *version = version.wrapping_add(1));
         self.peers.node.metrics.show_coordinators(M::SUBJECT, self.counts());

@@ -1,5 +1,5 @@
 //! How a broker divides a memory limit. Buffers get up to 10/16 of it. Requests in progress, unread responses of the other
-//! listeners and client state share 5/16. The rest is for the program and its partitions. Without a limit the settings alone count.
+//! listeners and client state share 5/16. The rest is for the program and its partitions. Without a limit only the config applies.
 
 mod pool;
 mod state;
@@ -18,24 +18,25 @@ pub const REQUEST_BUDGET: &str = "requests";
 /// A lower limit is divided as if it were this one.
 pub const SMALLEST_LIMIT: usize = 32 << 20;
 
-// Each budget is the limit divided by its number. What they leave is for the program, partitions and the page cache.
-/// Requests that are read or answered.
+// Each budget is the limit divided by its constant. The rest is for the program, partitions and the page
+// cache.
+/// Requests that are being read or handled.
 const REQUESTS: usize = 4;
 /// The decompressed records of one batch; a conversion holds three copies.
 const ONE_BATCH: usize = 16;
-/// Answers that wait for their clients.
+/// Responses that clients have not read yet.
 const ANSWERS: usize = 32;
-/// The cleaner's keys.
+/// The log cleaner's key map.
 const CLEANER: usize = 32;
-/// One export of the page, which is in memory twice.
+/// One export of the web console, which is in memory twice.
 const PAGE: usize = 32;
 /// The kernel's socket buffers, in each direction.
 const SOCKET_BUFFERS: usize = 64;
-/// Each of: fetch sessions, logins, nodes of ZooKeeper clients.
+/// Each of: fetch sessions, authentication messages, znodes of ZooKeeper clients.
 const SMALL_BUDGET: usize = 128;
-/// Records in memory of one answer to a consumer or a follower.
+/// In-memory records of one fetch response to a consumer or follower.
 const ONE_ANSWER: usize = 128;
-/// What a thread holds of a compressed batch without waiting for others.
+/// Decompressed bytes that a thread may hold without waiting for a permit.
 const SMALL_BATCH: usize = 512;
 /// One decoded request with its response, or one parsed schema.
 const ONE_REQUEST: usize = 4;
@@ -52,19 +53,19 @@ const BESIDE_CLIENT_STATE: usize = 16;
 
 /// Memory that limits single requests if neither a limit nor the machine's memory is lower.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
-/// What a fetch session takes for a partition.
+/// Bytes per partition in a fetch session.
 const SESSION_PARTITION_BYTES: usize = 200;
-/// So much of the limit allows one connection, one thread that serves connections, and one thread that waits for a disk.
+/// Bytes of the limit required per connection, per worker thread and per blocking thread.
 const BYTES_PER_CONNECTION: usize = 32 << 10;
 const BYTES_PER_WORKER: usize = 32 << 20;
 const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
-/// Linux lets a receive buffer grow so far by default.
+/// Linux's default maximum receive buffer, in bytes.
 const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
-/// With less a producer would wait for the network all the time.
+/// Minimum receive buffer in bytes. With less, producers would constantly wait for the network.
 const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
-/// An eighth of what all answers may take by default.
+/// An eighth of the default budget for all responses.
 const LARGEST_ANSWER: usize = 8 << 20;
-/// No conversion takes a larger batch anyway.
+/// Largest batch that format conversion accepts, in bytes.
 const LARGEST_BATCH: usize = 128 << 20;
 
 static OF_EACH_BROKER: OnceLock<Budgets> = OnceLock::new();
@@ -79,8 +80,8 @@ pub struct Budgets {
     limit: Option<usize>,
 }
 
-/// Divides the limit of the container, or the one that is `given`, among the brokers of this process. To be called before the
-/// first other thread begins.
+/// Divides the container's memory limit, or `given` if lower, among the brokers of this process. Call it
+/// before any other thread starts.
 pub fn respect_limit(given: Option<usize>, brokers: u16) {
     let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
     milena_system::tune_allocator(limit);
@@ -91,7 +92,7 @@ pub fn respect_limit(given: Option<usize>, brokers: u16) {
     OF_EACH_BROKER.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
 }
 
-/// Those of a broker of this process.
+/// Returns the budgets of one broker.
 pub fn budgets() -> Budgets {
     OF_EACH_BROKER.get().copied().unwrap_or_default()
 }
@@ -115,7 +116,7 @@ impl Budgets {
         Budgets { limit: Some(limit.max(SMALLEST_LIMIT)) }
     }
 
-    /// Bytes that the broker may use.
+    /// Returns the broker's memory limit in bytes.
     pub fn limit(self) -> Option<usize> {
         self.limit
     }
@@ -155,7 +156,7 @@ impl Budgets {
         self.total_state_bytes().saturating_add(self.share(BESIDE_CLIENT_STATE))
     }
 
-    /// The settings, each lowered to its share. Clients are still shown what was set.
+    /// Caps each memory-related config value at its budget. Clients still see the configured values.
     pub fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
         for (setting, divisor) in [
             (&mut config.queued_request_bytes, REQUESTS),
@@ -172,34 +173,35 @@ impl Budgets {
         config
     }
 
-    /// The longest request of a client.
+    /// Returns the maximum size of a client request, in bytes.
     pub fn request_bytes(self) -> usize {
         self.share(REQUESTS)
     }
 
-    /// Records that one answer to a fetch brings into memory.
+    /// Returns the maximum bytes of records that one fetch response holds in memory.
     pub fn answer_bytes(self) -> usize {
         self.limit.map_or(usize::MAX, |limit| (limit / ONE_ANSWER).min(LARGEST_ANSWER))
     }
 
-    /// One answer of the page.
+    /// Returns the maximum size of a web console response, in bytes.
     pub fn page_bytes(self) -> usize {
         self.share(PAGE)
     }
 
-    /// All messages of clients that have not logged in, or all nodes of ZooKeeper clients.
+    /// Returns the budget for messages of unauthenticated clients, or for znodes of ZooKeeper clients, in
+    /// bytes.
     pub fn small_budget_bytes(self) -> usize {
         self.share(SMALL_BUDGET)
     }
 
-    /// The receive buffer of a new connection, where `open` are open; none where the kernel may choose. Control groups of
-    /// version 2 count these buffers, which are full while producers wait for memory.
+    /// Returns the receive buffer size for a new connection when `open` are open, or `None` to let the kernel
+    /// choose. cgroup v2 counts these buffers, and they fill up while producers wait for memory.
     pub fn receive_buffer_bytes(self, open: usize) -> Option<usize> {
         let part = self.share(SOCKET_BUFFERS) / open.max(1);
         (part < USUAL_RECEIVE_BUFFER).then(|| part.max(LEAST_RECEIVE_BUFFER))
     }
 
-    /// Most threads that serve connections, and most that wait for disks: each keeps buffers of its own.
+    /// Returns the maximum numbers of worker threads and blocking threads. Each thread has its own buffers.
     pub fn threads(self) -> Option<(usize, usize)> {
         self.limit
             .map(|limit| ((limit / BYTES_PER_WORKER).max(2), (limit / BYTES_PER_BLOCKING_THREAD).min(512)))

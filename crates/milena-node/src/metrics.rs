@@ -1,4 +1,4 @@
-//! What a broker counts, in the Prometheus text format.
+//! The broker's Prometheus metrics.
 
 mod accounts;
 mod memory;
@@ -28,86 +28,86 @@ pub use memory::MemoryMetrics;
 pub use mirrors::MirrorMetrics;
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 
-/// Counters and gauges of one broker. Each is an atomic: counting costs a record's path nanoseconds.
+/// Counters and gauges of one broker. They are atomics, so an update on the record path costs nanoseconds.
 pub struct Metrics {
     registry: Registry,
     /// Requests by API.
     pub requests: RequestMetrics,
-    /// How long syncs of logs take.
+    /// Duration of log flushes.
     pub flush_time: TimeHistogram,
-    /// Bytes of record batches taken from producers.
+    /// Bytes of record batches received from producers.
     pub bytes_in: Counter,
-    /// Bytes of record batches given to consumers.
+    /// Bytes of record batches sent to consumers.
     pub bytes_out: Counter,
-    /// The same two by application, topic and zone.
+    /// Bytes in and out by application, topic and zone.
     pub accounts: Arc<Accounts>,
-    /// Record batches taken from producers.
+    /// Record batches received from producers.
     pub batches_in: Counter,
     /// Partitions that this broker leads.
     pub leaders: Gauge,
     /// Replicas that this broker hosts.
     pub replicas: Gauge,
-    /// Replicas here that cannot be served: their log failed to open or to write.
+    /// Local replicas that are offline because their log failed to open or write.
     pub failed_replicas: Gauge,
-    /// Replicas here with records that were found to be unreadable since the start.
+    /// Local replicas in which unreadable records were found since startup.
     pub damaged_replicas: Gauge,
-    /// Bytes that starts have cut from the ends of logs, and that are kept beside them.
+    /// Bytes that recovery truncated from logs and kept in `.cut` files.
     pub set_aside_bytes: Gauge,
     /// Log directories that are out of service.
     pub offline_log_directories: Gauge,
-    /// Log directories in which nothing but the reserve is left.
+    /// Log directories with only the reserved space left.
     pub full_log_directories: Gauge,
-    /// 1 where this start found that its data comes from a snapshot, or may.
+    /// 1 if the data was, or may have been, restored from a snapshot before this start.
     pub restored_from_snapshot: Gauge,
-    /// Seconds of the clock that do not count for retention yet.
+    /// Seconds of wall-clock time that are not trusted for retention yet.
     pub clock_doubted: Gauge,
     /// Seconds by which the clock is ahead of the API server's.
     pub clock_ahead: Gauge,
-    /// Logs on disk that no object knows: kept, not served.
+    /// Logs on disk that belong to no known topic. They are kept but not served.
     pub unknown_logs: Gauge,
-    /// Partitions of which a newer state is remembered than is shown.
+    /// Partitions for which this broker remembers a newer state than the API server has.
     pub older_states: Gauge,
-    /// The compaction of logs.
+    /// Log compaction metrics.
     pub cleaner: Arc<CleanerMetrics>,
-    /// Partitions led here of which some replica is not in sync.
+    /// Led partitions with an out-of-sync replica.
     pub under_replicated: Gauge,
     /// Partitions led here with fewer in-sync replicas than `min.insync.replicas`.
     pub under_min_isr: Gauge,
-    /// Partitions led here with as many as that and not with all: the next loss stops acks=all.
+    /// Under-replicated led partitions at exactly `min.insync.replicas`. One more failure blocks `acks=all`.
     pub at_min_isr: Gauge,
-    /// Records that the slowest replica of any partition led here lacks at least.
+    /// Lower bound of the largest follower lag among led partitions, in records.
     pub replication_lag: Gauge,
-    /// Changes after which fewer replicas were in sync.
+    /// ISR shrinks.
     pub isr_shrinks: Counter,
-    /// Changes after which more replicas were in sync, or one with another generation of its log.
+    /// ISR expansions, including changes of a member's log generation.
     pub isr_expands: Counter,
-    /// Fetch sessions that are kept.
+    /// Cached fetch sessions.
     pub fetch_sessions: Gauge,
-    /// Partitions of all of them.
+    /// Partitions in all fetch sessions.
     pub fetch_session_partitions: Gauge,
-    /// Fetch sessions that had to make room for others.
+    /// Evicted fetch sessions.
     pub fetch_session_evictions: Counter,
     /// Open connections.
     pub connections: Gauge,
-    /// Memory of answers that wait for their clients.
+    /// Bytes of responses that clients have not read yet.
     pub queued_response_bytes: Gauge,
     /// Usage of the memory budgets.
     pub memory: MemoryMetrics,
-    /// Connections that had no place.
+    /// Connections rejected by a connection limit.
     pub refused_connections: Counter,
-    /// Connections that ended before they were encrypted.
+    /// Connections that closed before the TLS handshake completed.
     pub failed_handshakes: Counter,
     /// Seconds that clients had to wait because of their quotas.
     pub throttled_seconds: Counter<f64, AtomicU64>,
-    /// Listeners that are not served as they are wanted.
+    /// Listeners whose desired config could not be applied.
     pub refused_listeners: Gauge,
-    /// Clients that have logged in, each time.
+    /// Successful authentications.
     pub successful_logins: Counter,
-    /// Logins that were refused.
+    /// Failed authentications.
     pub failed_logins: Counter,
-    /// Connections that were used after their login had ended.
+    /// Connections closed because they were used after their session expired.
     pub expired_connections: Counter,
-    /// What clients were refused, and what they changed.
+    /// The audit log, with its counters of denials and changes.
     pub trail: Arc<Trail>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
@@ -116,23 +116,22 @@ pub struct Metrics {
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
 
-/// Which coordinators are counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CoordinatorLabels {
     keeps: &'static str,
     state: &'static str,
 }
 
-/// What the cleaner counts.
+/// Log cleaner metrics.
 #[derive(Default)]
 pub struct CleanerMetrics {
-    /// Cleanings that were finished.
+    /// Completed compaction runs.
     pub runs: Counter,
     /// Bytes that they read.
     pub bytes_read: Counter,
     /// Bytes that they wrote.
     pub bytes_written: Counter,
-    /// How full the last one's memory for keys was, percent.
+    /// Utilization of the key map in the last run, in percent.
     pub map_percent: Gauge,
     /// The part of the dirtiest log that is not compacted yet, percent.
     pub max_dirty_percent: Gauge,
@@ -141,7 +140,7 @@ pub struct CleanerMetrics {
 }
 
 impl CleanerMetrics {
-    /// One more cleaning.
+    /// Records a completed compaction run.
     pub fn count(&self, stats: &CleanStats) {
         self.runs.inc();
         self.bytes_read.inc_by(stats.bytes_read);
@@ -151,15 +150,15 @@ impl CleanerMetrics {
 
     fn register(&self, registry: &mut Registry) {
         let counters = [
-            ("cleaner_runs", "Cleanings of compacted logs", &self.runs),
-            ("cleaner_read_bytes", "Bytes that cleanings read", &self.bytes_read),
-            ("cleaner_written_bytes", "Bytes that cleanings wrote", &self.bytes_written),
+            ("cleaner_runs", "Completed log compaction runs", &self.runs),
+            ("cleaner_read_bytes", "Bytes read by log compaction", &self.bytes_read),
+            ("cleaner_written_bytes", "Bytes written by log compaction", &self.bytes_written),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
         }
         let gauges = [
-            ("cleaner_buffer_percent", "How full the last cleaning's memory for keys was", &self.map_percent),
+            ("cleaner_buffer_percent", "Key map utilization in the last compaction run", &self.map_percent),
             ("cleaner_max_dirty_percent", "Uncompacted part of the dirtiest log", &self.max_dirty_percent),
             (
                 "uncleanable_partitions",
@@ -174,39 +173,39 @@ impl CleanerMetrics {
 }
 
 impl Metrics {
-    /// All at zero, for the APIs of these keys and names.
+    /// Creates and registers all metrics. `apis` yields the key and name of each API.
     pub fn new(apis: impl Iterator<Item = (i16, &'static str)>) -> Metrics {
         let mut registry = Registry::with_prefix("milena");
         let requests = RequestMetrics::register(apis, &mut registry);
         let flush_time = TimeHistogram::default();
-        registry.register("flush_duration_seconds", "Time of one round of syncs of logs", flush_time.clone());
+        registry.register("flush_duration_seconds", "Duration of one round of log flushes", flush_time.clone());
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
             registry.register(name, help, counter.clone());
             counter
         };
-        let bytes_in = counter("produced_bytes", "Bytes of record batches taken from producers");
-        let bytes_out = counter("fetched_bytes", "Bytes of record batches given to consumers");
-        let batches_in = counter("produced_batches", "Record batches taken from producers");
-        let isr_shrinks = counter("isr_shrinks", "Changes after which fewer replicas were in sync");
-        let isr_expands = counter("isr_expands", "Changes after which more replicas were in sync");
-        // Kafka's names, of `kafka.server:type=FetchSessionCache`.
+        let bytes_in = counter("produced_bytes", "Bytes of record batches received from producers");
+        let bytes_out = counter("fetched_bytes", "Bytes of record batches sent to consumers");
+        let batches_in = counter("produced_batches", "Record batches received from producers");
+        let isr_shrinks = counter("isr_shrinks", "ISR shrinks of partitions that this broker leads");
+        let isr_expands = counter("isr_expands", "ISR expansions of partitions that this broker leads");
         let refused_connections = counter(
             "refused_connections",
-            "Connections beyond max.connections, max.connections.per.ip or half of the open files",
+            "Connections rejected for exceeding max.connections, max.connections.per.ip or half the open file limit",
         );
         let failed_handshakes =
-            counter("failed_tls_handshakes", "Connections that ended before they were encrypted");
-        // Kafka's names, of `kafka.server:type=socket-server-metrics`.
+            counter("failed_tls_handshakes", "Connections that closed before the TLS handshake completed");
+        // Named as in Kafka's `kafka.server:type=socket-server-metrics`.
         let successful_logins =
-            counter("successful_authentication", "Clients that have logged in, each time that they did");
-        let failed_logins = counter("failed_authentication", "Logins that were refused");
+            counter("successful_authentication", "Successful client authentications");
+        let failed_logins = counter("failed_authentication", "Failed client authentications");
         let expired_connections = counter(
             "expired_connections_killed",
-            "Connections that were used after their login had ended (connections.max.reauth.ms)",
+            "Connections closed because they were used after their session expired (connections.max.reauth.ms)",
         );
+        // The fetch session metrics are named as in Kafka's `kafka.server:type=FetchSessionCache`.
         let fetch_session_evictions =
-            counter("incremental_fetch_session_evictions", "Fetch sessions that had to make room for others");
+            counter("incremental_fetch_session_evictions", "Fetch sessions evicted from the cache");
         let mut gauge = |name: &str, help: &str| {
             let gauge = Gauge::default();
             registry.register(name, help, gauge.clone());
@@ -214,39 +213,39 @@ impl Metrics {
         };
         let refused_listeners = gauge(
             "refused_listeners",
-            "Listeners that are not served as the KafkaCluster asks: the log says why, and those before stay",
+            "Listeners whose KafkaCluster config was rejected; the previous config stays in use and the log has the reason",
         );
         let leaders = gauge("leader_partitions", "Partitions that this broker leads");
         let replicas = gauge("replicas", "Replicas that this broker hosts");
         let damaged_replicas =
             gauge("damaged_replicas", "Replicas with unreadable records, which are not served");
         let set_aside_bytes =
-            gauge("set_aside_bytes", "Bytes that starts have cut from logs, kept beside them as .cut files");
+            gauge("set_aside_bytes", "Bytes that recovery truncated from logs and kept in .cut files");
         let failed_replicas = gauge("failed_replicas", "Replicas whose log failed to open or to write");
         let offline_log_directories =
             gauge("offline_log_directories", "Log directories out of service: a write or a sync failed");
         let full_log_directories = gauge(
             "full_log_directories",
-            "Log directories with no more free than log.dir.reserved.bytes: records are refused",
+            "Log directories with at most log.dir.reserved.bytes free, which reject writes",
         );
         let restored_from_snapshot = gauge(
             "restored_from_snapshot",
-            "1 where this start found that its data was put back from a snapshot or copy, or may have been",
+            "1 if the data was, or may have been, restored from a snapshot or copy before this start",
         );
         let clock_doubted = gauge(
             "clock_doubted_seconds",
-            "Time that does not count for retention yet: the clock has jumped ahead, or the broker was off",
+            "Time not yet counted for retention because the clock jumped ahead or the broker was down",
         );
         let clock_ahead = gauge(
             "clock_ahead_seconds",
-            "By how much the clock is ahead of the API server's, from 15 minutes on",
+            "How far the clock is ahead of the API server's, if 15 minutes or more",
         );
-        let unknown_logs = gauge("unknown_logs", "Logs on disk of topics that no object knows");
-        let help = "Partitions of which this broker remembers a newer state than the API server shows";
+        let unknown_logs = gauge("unknown_logs", "Logs on disk that belong to no known topic");
+        let help = "Partitions for which this broker remembers a newer state than the API server shows";
         let older_states = gauge("older_states", help);
         let under_replicated = gauge(
             "under_replicated_partitions",
-            "Partitions led here of which some replica is not in sync; one that is being added does not count",
+            "Partitions led here with an out-of-sync replica, not counting replicas that are being added",
         );
         let under_min_isr = gauge(
             "under_min_isr_partitions",
@@ -254,18 +253,18 @@ impl Metrics {
         );
         let at_min_isr = gauge(
             "at_min_isr_partitions",
-            "Partitions led here with just min.insync.replicas in-sync replicas, and not with all",
+            "Under-replicated partitions led here with exactly min.insync.replicas in-sync replicas",
         );
         let replication_lag = gauge(
             "replication_lag_records",
-            "Records that the slowest replica of any partition led here lacks at least",
+            "Lower bound of the largest follower lag among partitions led here, in records",
         );
-        let fetch_sessions = gauge("num_incremental_fetch_sessions", "Fetch sessions that are kept");
+        let fetch_sessions = gauge("num_incremental_fetch_sessions", "Cached fetch sessions");
         let fetch_session_partitions =
             gauge("num_incremental_fetch_partitions_cached", "Partitions of all fetch sessions");
-        gauge("fetch_tail_bytes", "Always 0: readers at the ends of logs read the page cache");
+        gauge("fetch_tail_bytes", "Always 0: tail reads are served from the page cache");
         let connections = gauge("connections", "Open connections");
-        let help = "Memory of answers that wait for their clients (milena.queued.max.response.bytes)";
+        let help = "Bytes of responses that clients have not read yet (milena.queued.max.response.bytes)";
         let queued_response_bytes = gauge("queued_response_bytes", help);
         let coordination_reachable =
             gauge("coordination_reachable", "1 while the control plane can be reached");
@@ -278,7 +277,7 @@ impl Metrics {
         registry.register("throttled_seconds", help, throttled_seconds.clone());
         let coordinators = Family::default();
         let help =
-            "Coordinators, one for each partition led here of a topic that keeps groups or transactions";
+            "Coordinator shards by kind and state, one per led partition of an internal topic";
         registry.register("coordinators", help, coordinators.clone());
         let accounts = Arc::<Accounts>::default();
         registry.register_collector(Box::new(accounts.clone()));
@@ -329,12 +328,12 @@ impl Metrics {
         }
     }
 
-    /// Where rooms register figures that they keep themselves.
+    /// Returns the registry, so that other modules can register their own metrics.
     pub fn registry(&mut self) -> &mut Registry {
         &mut self.registry
     }
 
-    /// Shows how many replicas there are, and says so where that has changed.
+    /// Updates the replica gauges, and logs them if they changed.
     pub fn show_replicas(&self, broker: i32, hosted: &Hosted) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         let (replicas, leaders, failed) = hosted.counts();
@@ -342,11 +341,11 @@ impl Metrics {
         let before =
             (self.replicas.set(replicas), self.leaders.set(leaders), self.failed_replicas.set(failed));
         if before != (replicas, leaders, failed) {
-            info!(broker, replicas, leads = leaders, failed, "partitions here");
+            info!(broker, replicas, leads = leaders, failed, "hosted partitions changed");
         }
     }
 
-    /// Shows how the partitions that are led here stand.
+    /// Updates the replication gauges of the partitions that this broker leads.
     pub fn show_replication(&self, hosted: &Hosted) {
         let (mut under_replicated, mut under_min_isr, mut at_min_isr, mut lag) = (0, 0, 0, 0);
         for replica in hosted.replicas().filter(|replica| replica.is_leader()) {
@@ -366,7 +365,7 @@ impl Metrics {
         self.replication_lag.set(lag);
     }
 
-    /// Shows how many coordinators there are that keep such things, by state.
+    /// Updates the shard counts by state for the coordinator kind `keeps`.
     pub fn show_coordinators(&self, keeps: &'static str, by_state: [(&'static str, usize); 3]) {
         for (state, count) in by_state {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
@@ -382,10 +381,10 @@ impl Metrics {
         }
     }
 
-    /// Everything, as Prometheus reads it.
+    /// Encodes all metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// None that happen: the text is written to memory.
+    /// None in practice, because the text is written to memory.
     pub fn text(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry)?;
@@ -393,11 +392,11 @@ impl Metrics {
     }
 }
 
-/// A text as the value of a label: `prometheus-client` writes what it is given.
+/// Escapes a label value, which `prometheus-client` does not do.
 pub fn escape_label(text: &str) -> String {
-    // So that a control character and its escape, typed out, stay two series.
+    // Keep a control character and its literal escape sequence in distinct series.
     let text = text.replace("\\x", "\\x5cx").replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    // The format has no way to write the others, and readers end a line at some.
+    // The format cannot represent other control characters, and some parsers treat them as line ends.
     let plain =
         |one: char| if one.is_control() { format!("\\\\x{:02x}", u32::from(one)) } else { one.into() };
     text.chars().map(plain).collect()

@@ -1,5 +1,5 @@
-//! What every room of a broker may use: its id, its settings, its view of the cluster, its budgets and counters. The rooms
-//! themselves are not known here.
+//! The state that all parts of a broker share: id, config, view of the cluster, budgets and metrics. This
+//! module does not depend on those parts.
 
 mod catch_up;
 mod geography;
@@ -44,7 +44,7 @@ pub use schema_cache::{SchemaCache, SchemaSnapshot};
 pub struct Node {
     /// Broker id (`node.id`).
     pub id: i32,
-    /// Addresses that clients are told.
+    /// How addresses are advertised to clients.
     pub advertised: Advertised,
     /// Budgets that all connections share.
     pub limits: Limits,
@@ -54,26 +54,26 @@ pub struct Node {
     pub connected: Arc<ConnectedClients>,
     /// Decides what each user may do.
     pub authorizer: Authorizer,
-    /// What is counted.
+    /// The broker's metrics.
     pub metrics: Metrics,
     /// The audit log.
     pub trail: Arc<Trail>,
-    /// Keeps the cluster's state, and decides on it.
+    /// The control plane, which stores the cluster's state.
     pub control: Arc<dyn ControlPlane>,
-    /// Where the logs are.
+    /// The log directories.
     pub dirs: Arc<LogDirs>,
-    /// How fast replicas that move are copied.
+    /// Replication throttles.
     pub throttles: Throttles,
-    /// What clients may use in a second.
+    /// Token buckets for client quotas.
     pub rates: Rates,
-    /// The cluster's bucket, where it has one; set before the logs are opened.
+    /// The cluster's object storage, if any. Set before the logs are opened.
     pub object_storage: OnceLock<Arc<dyn ObjectStorage>>,
     /// The schema registry, as far as this broker has read it.
     pub schemas: SchemaCache,
-    /// Counts this broker's starts (`leaseTransitions`).
+    /// The broker epoch, which counts starts (`leaseTransitions`).
     epoch: AtomicI64,
     started: watch::Sender<bool>,
-    /// Why this broker cannot go on.
+    /// The first fatal error.
     fatal: watch::Sender<Option<String>>,
     config: ArcSwap<BrokerConfig>,
     /// The cluster's settings from which `config` was built.
@@ -83,7 +83,7 @@ pub struct Node {
     changes: watch::Sender<u64>,
 }
 
-/// The generation of a broker's data directories, as partition states have it.
+/// Returns the generation of the data directories, in the form that partition states use.
 pub fn generation(dirs: &LogDirs) -> Generation {
     let Some(generation) = dirs.generation() else { return Generation::default() };
     Generation { disk: generation.disk_id.as_fields().0, unclean_starts: generation.unclean_starts }
@@ -94,7 +94,7 @@ fn fit_to_memory(config: Arc<BrokerConfig>) -> Arc<BrokerConfig> {
 }
 
 impl Node {
-    /// A broker that hosts nothing yet.
+    /// Creates a broker that hosts no replicas yet.
     pub fn new(
         id: i32,
         advertised: Advertised,
@@ -133,17 +133,17 @@ impl Node {
         }
     }
 
-    /// The settings in force.
+    /// Returns the current config.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()
     }
 
-    /// The level of a feature that clients may use: what every broker has, unless a setting holds it lower.
+    /// Returns the feature level that clients may use: the lowest among all brokers, capped by the config.
     pub fn feature_level(&self, name: &str) -> i16 {
         self.view().image.features().level(name).min(self.feature_limit(name).unwrap_or(i16::MAX))
     }
 
-    /// The highest level that the settings allow, for the features that have such a setting.
+    /// Returns the configured maximum level of a feature, if it has such a config key.
     pub fn feature_limit(&self, name: &str) -> Option<i16> {
         match name {
             SHARE_VERSION => Some(self.config().max_share_version),
@@ -152,7 +152,7 @@ impl Node {
         }
     }
 
-    /// Puts other settings in force.
+    /// Applies a new config.
     pub fn set_config(&self, config: Arc<BrokerConfig>) {
         self.throttles.follow(&config);
         self.authorizer.follow(&self.view.load().image.users, config.allow_everyone);
@@ -160,18 +160,18 @@ impl Node {
         self.announce_change();
     }
 
-    /// The cluster as this broker has acted on it.
+    /// Returns the metadata image that this broker has applied, with its local replicas.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// The zones of brokers and clients. Not to be held while waiting for anything.
+    /// Returns the zones of brokers and clients. Do not hold the guard while waiting.
     pub fn geography(&self) -> Guard<Arc<Geography>> {
         self.geography.load()
     }
 
-    /// The leader of a partition of that state, and its epoch, as clients are told. Of what this broker led,
-    /// followers that left may have told it more than the picture shows.
+    /// Returns the leader and leader epoch to report to clients. For a partition that this broker led,
+    /// departing followers may have reported a newer leader than `state` has.
     pub fn leader_of(&self, topic: Uuid, index: i32, state: &PartitionState) -> (Option<i32>, i32) {
         let newer = || {
             let known = self.view.load().hosted.partition(topic, index)?.leader()?;
@@ -181,12 +181,12 @@ impl Node {
         own.unwrap_or((state.leader, state.leader_epoch))
     }
 
-    /// A signal at each change of the view.
+    /// Subscribes to changes of the view.
     pub fn view_changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Shows a new view to every request from now on. `Peers::set_view` calls this, after it has noted the brokers in it.
+    /// Publishes a new view. `Peers::set_view` calls this after it has updated broker health.
     pub fn set_view(&self, view: View) {
         self.authorizer.follow(&view.image.users, self.config.load().allow_everyone);
         let before = self.view();
@@ -200,18 +200,19 @@ impl Node {
         self.started.send_replace(true);
     }
 
-    /// Wakes the tasks that follow the view: the role of a replica, or a setting, changed before the picture did.
+    /// Wakes the tasks that watch the view when a replica's role or the config changes without a new metadata
+    /// image.
     pub fn announce_change(&self) {
         self.changes.send_modify(|version| *version += 1);
     }
 
-    /// Ends once the logs are open and the first view is shown.
+    /// Waits until the logs are open and the first view is published.
     pub async fn wait_until_ready(&self) {
         // The sender lives as long as the broker.
         let _ = self.started.subscribe().wait_for(|started| *started).await;
     }
 
-    /// This broker cannot go on: the process is to end, with this message.
+    /// Reports a fatal error. The process exits with this message.
     pub fn fail(&self, reason: String) {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
@@ -220,29 +221,29 @@ impl Node {
         });
     }
 
-    /// Ends once this broker cannot go on, and says why.
+    /// Waits for a fatal error and returns its message.
     pub async fn failed(&self) -> String {
         let mut fatal = self.fatal.subscribe();
         let reason = fatal.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         reason.unwrap_or_default()
     }
 
-    /// Whether the logs are open and a view is shown.
+    /// Returns whether the logs are open and a view is published.
     pub fn is_ready(&self) -> bool {
         *self.started.borrow()
     }
 
-    /// The broker epoch: how often this broker was started.
+    /// Returns the broker epoch, which counts this broker's starts.
     pub fn epoch(&self) -> i64 {
         self.epoch.load(Ordering::Relaxed)
     }
 
-    /// Notes the broker epoch that it registered with.
+    /// Sets the broker epoch after registration.
     pub fn set_epoch(&self, epoch: i64) {
         self.epoch.store(epoch, Ordering::Relaxed);
     }
 
-    /// The first answer of `look` that is not none, at once or after a change of the view, within `wait`.
+    /// Calls `look` now and after each view change until it returns `Some`, for at most `wait`.
     pub async fn wait_for<T>(&self, wait: Duration, look: impl Fn(&View) -> Option<T>) -> Option<T> {
         let mut changes = self.view_changes();
         let seen = async {
@@ -256,7 +257,7 @@ impl Node {
         timeout(wait, seen).await.ok().flatten()
     }
 
-    /// This broker's replica of a partition of the topic of that name.
+    /// Returns the local replica of a partition.
     pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         let view = self.view.load();
         let id = view.image.topic(topic)?.id;

@@ -1,9 +1,9 @@
-//! Replicas on different brokers, kept alike. Each broker holds one connection to each leader that it follows: it says
-//! from where on it needs records ([`fetcher`]), and the leader sends them as they come ([`session`]), all partitions
-//! on one connection ([`wire`]). [`isr`] changes the in-sync replicas. What is decided, and when, is in `milena-replication`.
-//! [`health`] has what is known of each broker, [`probe`] asks them.
+//! Replication and requests between brokers. Each broker has one connection to each leader that it follows,
+//! shared by all partitions ([`wire`]). The follower sends its fetch offsets (`fetcher`), and the leader
+//! pushes records as they arrive ([`session`]). `isr` changes the in-sync replicas, `health` tracks the other
+//! brokers, and [`probe`] checks them. The decisions themselves are made in `milena-replication`.
 //!
-//! All that goes through the port for brokers and the operator, where both ends prove their [`identity`].
+//! All traffic uses the internal port, on which both ends prove their [`identity`].
 
 mod caller;
 mod fetcher;
@@ -56,38 +56,38 @@ struct Following {
     partition: Weak<Partition>,
 }
 
-/// This broker among the others.
+/// This broker's connections to the other brokers.
 pub struct Peers {
     /// This broker.
     pub node: Arc<Node>,
-    /// Replicas here and elsewhere, kept alike.
+    /// Replication state.
     pub replication: Replication,
-    /// By what the other brokers and the operator know this one.
+    /// The identity that this broker presents to other brokers and the operator.
     identity: Identity,
-    /// Connections to other brokers, to ask them what clients ask.
+    /// Pooled connections for Kafka requests to other brokers.
     callers: Callers,
 }
 
 impl Peers {
-    /// No other broker was reached yet.
+    /// Creates the state with no connections.
     pub fn new(node: Arc<Node>, identity: Identity) -> Peers {
         Peers { node, replication: Replication::default(), identity, callers: Callers::default() }
     }
 
-    /// Shows a new view to every request from now on.
+    /// Updates broker health and publishes a new view.
     pub fn set_view(&self, view: View) {
-        // Before the view is shown: no client is to miss a broker in between.
+        // Update health first, so that no broker is briefly missing from metadata responses.
         self.replication.health.lock().on_picture(&view.image, Instant::now());
         self.node.set_view(view);
     }
 
-    /// The picture of the cluster as clients are told of it: a broker that has just hung up is down.
+    /// Returns the metadata image for clients, in which brokers that just disconnected are down.
     pub fn shown_image(&self) -> Arc<ClusterImage> {
         let view = self.node.view();
         self.replication.health.lock().shown(&view.image, Instant::now())
     }
 
-    /// Has a replica follow its leader, which may be another one than before, or none.
+    /// Moves a replica to the fetcher of its current leader, or stops fetching if it has none.
     pub fn assign(self: &Arc<Self>, partition: &Arc<Partition>) {
         let key = (partition.topic_id, partition.index);
         let now = partition.next_fetch().map(|(leader, fetch)| Following {
@@ -127,11 +127,11 @@ impl Peers {
             tokio::spawn(Fetcher::new(self.clone(), leader).run(commands));
             sender
         });
-        // A task that has ended was told to stop.
+        // The task only ends at shutdown.
         let _ = sender.send(command);
     }
 
-    /// Keeps the in-sync replicas of everything that is led here up to date, until the stop.
+    /// Starts the task that maintains the ISRs of led partitions until shutdown.
     pub fn start(self: &Arc<Self>, stop: watch::Receiver<bool>) {
         if let Some(waiting) = self.replication.waiting.lock().take() {
             tokio::spawn(isr::maintain(self.clone(), waiting, stop));
@@ -139,20 +139,20 @@ impl Peers {
     }
 }
 
-/// What a broker's replicas share.
+/// Replication state shared by all replicas of a broker.
 pub struct Replication {
-    /// One task for each leader that this broker follows. None once it has stopped: what is decided then has it follow others,
-    /// and it is to append no more, nor to hold its directories.
+    /// One task per followed leader. `None` after shutdown, because later leader changes must not make this
+    /// broker append or hold its directories.
     fetchers: Mutex<Option<HashMap<i32, mpsc::UnboundedSender<Command>>>>,
     /// The leaders that this broker's replicas follow.
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
-    /// Exchanges with followers, by broker.
+    /// Replication sessions, by follower.
     sessions: Mutex<HashMap<i32, Vec<Weak<Session>>>>,
-    /// What is known of the other brokers.
+    /// Health of the other brokers.
     health: Mutex<Health>,
-    /// A process was found to be gone, or to be there again.
+    /// Notified when a broker's process is found dead or returns.
     deaths: Notify,
-    /// Whether this broker asks to be relieved of what it leads.
+    /// Whether this broker is asking to give up leadership.
     relief: watch::Sender<bool>,
     /// Partitions whose ISR may have to change.
     isr_checks: mpsc::UnboundedSender<Arc<Partition>>,
@@ -160,7 +160,6 @@ pub struct Replication {
 }
 
 impl Default for Replication {
-    /// No replica follows yet.
     fn default() -> Replication {
         let (isr_checks, waiting) = mpsc::unbounded_channel();
         Replication {
@@ -177,44 +176,45 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// Has the in-sync replicas of a partition checked that is led here.
+    /// Queues an ISR check for a partition that this broker leads.
     pub fn check_isr(&self, partition: &Arc<Partition>) {
         if partition.queue_for_isr() {
             let _ = self.isr_checks.send(partition.clone());
         }
     }
 
-    /// Whether this broker asks to be relieved of all that it leads, because no follower is heard.
+    /// Subscribes to whether this broker asks to give up all leadership because no follower is reachable.
     pub fn relief(&self) -> watch::Receiver<bool> {
         self.relief.subscribe()
     }
 
-    /// Ends all fetching for good: nothing more is appended here.
+    /// Stops all fetching permanently, so that nothing more is appended.
     pub fn stop(&self) {
         self.fetchers.lock().take();
         self.followed.lock().clear();
     }
 
-    /// Whether clients are told of a broker that is down.
+    /// Returns whether a broker that is down is still listed in metadata responses.
     pub fn is_listed(&self, broker: i32) -> bool {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// What is known now. What the operator has not done in time is due here from then on.
+    /// Returns the current health. ISR removals that the operator has not made in time become this broker's
+    /// job.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.on_time(Instant::now());
         health.clone()
     }
 
-    /// A round of that length has gone by, in which these followers had reason to call.
+    /// Records a tick of length `round` in which the `expected` followers should have been fetching.
     fn count_round(&self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) -> Health {
         let mut health = self.health.lock();
         health.on_round(expected, round, silence);
         health.clone()
     }
 
-    /// Whether silent followers stay in sync for now.
+    /// Sets whether silent followers stay in the ISR for now.
     fn keep_silent(&self, keep: bool) {
         self.health.lock().keeps_silent = keep;
     }
@@ -235,13 +235,13 @@ impl Replication {
         of.push(Arc::downgrade(session));
     }
 
-    /// Whether a follower has an exchange with this broker.
+    /// Returns whether a follower has a replication session with this broker.
     pub fn has_session(&self, follower: i32) -> bool {
         let sessions = self.sessions.lock();
         sessions.get(&follower).is_some_and(|of| of.iter().any(|session| session.strong_count() > 0))
     }
 
-    /// Ends the exchanges with a follower: it comes back and says anew what it has.
+    /// Closes a follower's sessions, so that it reconnects and reports its offsets again.
     fn close_sessions(&self, follower: i32) {
         let sessions = self.sessions.lock().remove(&follower).unwrap_or_default();
         sessions.iter().filter_map(Weak::upgrade).for_each(|session| session.close());

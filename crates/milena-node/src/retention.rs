@@ -8,34 +8,35 @@ use milena_storage::{CleanerLimits, Garbage};
 use tokio::{sync::Mutex, task::spawn_blocking};
 use tracing::{debug, info, warn};
 
-/// Held while files are removed: several at once would keep the disk from appends.
+/// Serializes file removals, because concurrent ones would starve appends of disk time.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-/// Whether files are being removed: there will be more room.
+/// Returns whether files are being removed, which will free disk space.
 pub fn is_being_removed() -> bool {
     TURN.try_lock().is_err()
 }
 
-/// Removes files after a while (`file.delete.delay.ms`): readers may still be in them.
+/// Removes files after `delay` (`file.delete.delay.ms`), because readers may still use them.
 pub fn remove_after(garbage: Garbage, delay: Duration) {
     tokio::spawn(async move {
         tokio::time::sleep(delay).await;
         let _turn = TURN.lock().await;
         let removed = spawn_blocking(move || garbage.remove()).await;
         if let Ok(Err(error)) = removed {
-            warn!(%error, "deleted files stay until the next start");
+            warn!(%error, "cannot remove deleted files; they remain until the next start");
         }
     });
 }
 
-/// Removes what is left of a partition. Large files take their time, and nothing waits for it.
+/// Removes a partition's remaining files in the background, because large files take time.
 pub fn remove_later(garbage: Garbage) {
     remove_after(garbage, Duration::ZERO);
 }
 
-/// Lets old segments go.
+/// Applies retention to a replica's local segments.
 pub fn retain(replica: &Arc<Partition>) {
-    // What the bucket may lack stays, however old: only what lies below the log's start goes (rule 18).
+    // Keep segments that the bucket may lack, however old. Only those below the log start offset are deleted
+    // (rule 18).
     let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
     let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();
@@ -43,7 +44,7 @@ pub fn retain(replica: &Arc<Partition>) {
         && config.log.cleanup_delete
         && let Err(error) = replica.reader().prepare_retention(now_ms, config.log.retention_ms)
     {
-        debug!(partition = %replica.name(), %error, "not all times are known");
+        debug!(partition = %replica.name(), %error, "cannot read all segment timestamps for retention");
     }
     let done = replica.with_log(|log| {
         log.close_idle_files();
@@ -51,7 +52,7 @@ pub fn retain(replica: &Arc<Partition>) {
     });
     match done {
         Some(Ok(garbage)) if garbage.segments() > 0 => {
-            info!(partition = %replica.name(), segments = garbage.segments(), "segments beyond retention go");
+            info!(partition = %replica.name(), segments = garbage.segments(), "deleting segments beyond retention");
             remove_after(garbage, replica.config().log.file_delete_delay);
         }
         Some(Err(error)) => warn!(partition = %replica.name(), %error, "retention failed"),
@@ -59,7 +60,7 @@ pub fn retain(replica: &Arc<Partition>) {
     }
 }
 
-/// A thread's share of the pool's memory.
+/// Returns one cleaner thread's share of the cleaner memory.
 pub fn cleaner_limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = config.cleaner_threads.max(1);
     let percent = usize::try_from(config.cleaner_load_factor.0 / 10_000).unwrap_or(100).min(100);

@@ -34,7 +34,7 @@ pub fn coordinators(folder: &Path) -> Arc<Coordinators> {
     Arc::new(Coordinators::new(peers(folder)))
 }
 
-/// A cluster whose state goes with the folder.
+/// Opens a standalone control plane whose state is in `folder`.
 pub fn cluster(folder: &Path) -> Arc<Embedded> {
     let objects = ObjectFiles::open(folder.join("objects")).unwrap();
     Arc::new(Embedded::open(objects, Uuid::max()).unwrap())
@@ -46,7 +46,7 @@ pub fn log_dirs(id: i32, folder: &Path) -> Arc<LogDirs> {
     Arc::new(LogDirs::open(&[folder.join(format!("logs-{id}"))], owner).unwrap())
 }
 
-/// A broker as the picture of the cluster has it.
+/// Returns a broker entry for a metadata image.
 pub fn broker_info(alive: bool) -> BrokerInfo {
     BrokerInfo {
         host: None,
@@ -61,7 +61,7 @@ pub fn broker_info(alive: bool) -> BrokerInfo {
     }
 }
 
-/// Has it host that partition alone.
+/// Publishes a view in which the broker hosts only `partition`.
 pub fn host(peers: &Peers, partition: &Arc<Partition>) {
     let topic = HostedTopic { open: [(0, partition.clone())].into(), ..HostedTopic::default() };
     let mut hosted = Hosted::default();

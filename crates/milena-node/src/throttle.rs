@@ -1,5 +1,5 @@
-//! How fast replicas that move are copied: bytes a second that a broker sends, takes, and moves between directories
-//! (KIP-73, KIP-113).
+//! Replication throttles, in bytes per second sent, fetched, and moved between log directories (KIP-73,
+//! KIP-113).
 
 use std::{
     sync::{
@@ -13,19 +13,19 @@ use milena_config::BrokerConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// As fast as it goes; Kafka's default.
+/// The rate that disables a throttle, which is Kafka's default.
 pub const UNLIMITED: i64 = i64::MAX;
-/// Longest pause: a rate that has changed is noticed by then.
+/// Maximum pause, so that a rate change takes effect within this time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// One rate, and what was taken of it.
+/// A byte rate limiter.
 #[derive(Debug)]
 pub struct Throttle {
     rate: AtomicI64,
     debt: Mutex<Debt>,
 }
 
-/// What went ahead of the rate, at a time.
+/// Bytes transferred in excess of the rate, as of `at`.
 #[derive(Debug)]
 struct Debt {
     /// Bytes, times the nanoseconds of a second.
@@ -46,14 +46,14 @@ impl Throttle {
         self.rate.load(Ordering::Relaxed)
     }
 
-    /// From now on so many bytes a second.
+    /// Sets the rate in bytes per second.
     pub fn set_rate(&self, rate: i64) {
         if self.rate.swap(rate, Ordering::Relaxed) != rate {
             self.debt.lock().amount = 0;
         }
     }
 
-    /// How long to wait before more is taken; zero where it need not be waited.
+    /// Returns how long to wait before transferring more, which may be zero.
     pub fn pause(&self) -> Duration {
         self.pause_at(Instant::now())
     }
@@ -68,7 +68,7 @@ impl Throttle {
         }
     }
 
-    /// So many bytes were taken.
+    /// Records transferred bytes.
     pub fn took(&self, bytes: usize) {
         self.took_at(bytes, Instant::now());
     }
@@ -83,14 +83,14 @@ impl Throttle {
         }
     }
 
-    /// The largest piece that is worth a pause behind it: a quarter of a second's.
+    /// Returns the maximum bytes to transfer at once: a quarter of a second's worth.
     pub fn piece(&self) -> usize {
         usize::try_from(self.rate() / 4).unwrap_or(usize::MAX).max(1)
     }
 }
 
 impl Debt {
-    /// What is left of it now.
+    /// Reduces the debt by the elapsed time and returns the remainder.
     fn pay(&mut self, rate: u128, now: Instant) -> u128 {
         let paid = now.saturating_duration_since(self.at).as_nanos().saturating_mul(rate);
         (self.amount, self.at) = (self.amount.saturating_sub(paid), now);
@@ -98,23 +98,23 @@ impl Debt {
     }
 }
 
-/// The rates of one broker.
+/// The throttles of one broker.
 #[derive(Debug, Default)]
 pub struct Throttles {
-    /// What it sends to followers that are not in sync, of topics that name it in
-    /// `leader.replication.throttled.replicas`.
+    /// Limits bytes sent to out-of-sync followers, for replicas in `leader.replication.throttled.replicas`.
     pub leader: Throttle,
-    /// What it takes as a follower that is not in sync, of topics that name it in
+    /// Limits bytes fetched as an out-of-sync follower, for replicas in
     /// `follower.replication.throttled.replicas`.
     pub follower: Throttle,
-    /// What it copies from one log directory to another.
+    /// Limits bytes copied between log directories.
     pub directories: Arc<Throttle>,
-    /// What it sends to replicas that are added, or copy their whole log anew (`milena.reassignment.max.bytes.per.second`).
+    /// Limits bytes sent to replicas that are being added or rebuilt
+    /// (`milena.reassignment.max.bytes.per.second`).
     pub added: Throttle,
 }
 
 impl Throttles {
-    /// Goes by these settings from now on.
+    /// Applies the rates in `config`.
     pub fn follow(&self, config: &BrokerConfig) {
         self.leader.set_rate(config.leader_rate);
         self.follower.set_rate(config.follower_rate);

@@ -1,5 +1,5 @@
-//! Topics made, grown, altered and deleted on behalf of clients: checked here, decided by the control plane,
-//! and answered once this broker sees the result.
+//! Creates, grows and deletes topics for clients. Requests are validated here, carried out by the control
+//! plane, and completed once this broker sees the result.
 
 pub mod earlier;
 
@@ -20,25 +20,25 @@ use uuid::Uuid;
 
 use crate::{assignments, node::Node};
 
-/// How long a client waits at most for a topic to be made by the way (Metadata, FindCoordinator).
+/// Maximum wait for a topic that is created automatically (Metadata, FindCoordinator).
 pub const BY_THE_WAY: Duration = Duration::from_secs(5);
 
-/// A topic as CreateTopics describes it; what is left out takes the cluster's defaults.
+/// A topic in a CreateTopics request. Omitted values take the cluster's defaults.
 #[derive(Clone, Debug, Default)]
 pub struct TopicRequest {
-    /// Kafka's name.
+    /// Kafka topic name.
     pub name: String,
-    /// Number of partitions; none: `num.partitions`.
+    /// Number of partitions, or `None` for `num.partitions`.
     pub partitions: Option<i32>,
-    /// Replicas of each partition; none: `default.replication.factor`.
+    /// Replication factor, or `None` for `default.replication.factor`.
     pub replicas: Option<i16>,
-    /// Replicas by partition; empty: the control plane chooses.
+    /// Replicas by partition. If empty, the control plane chooses them.
     pub assignment: Vec<(i32, Vec<i32>)>,
-    /// Settings that differ from the defaults.
+    /// Topic config overrides.
     pub config: Config,
 }
 
-/// Checks all that can be known here, so that nothing is left half done.
+/// Validates a new topic as far as this broker can, so that creation does not fail halfway.
 ///
 /// # Errors
 /// Kafka's error and a message with the wrong value.
@@ -53,7 +53,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
         None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
     };
     check_partitions(partitions)?;
-    // Where nobody sets the default, the control plane waits for as many brokers as it takes.
+    // If no default is configured, the control plane waits until enough brokers exist.
     let is_set = config.values.all().contains_key("default.replication.factor");
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
@@ -69,7 +69,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
     Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None, mirrored: None })
 }
 
-/// Checks a topic that a mirror's source has.
+/// Validates a topic that is to be mirrored from a source cluster.
 ///
 /// # Errors
 /// Kafka's error and a message with the wrong value.
@@ -94,7 +94,7 @@ fn check_partitions(partitions: i32) -> Result<(), Refusal> {
     Err(Refusal::new(ResponseError::InvalidPartitions, message))
 }
 
-/// Checks what a topic's settings, which were those of `before`, say of tiered storage.
+/// Validates the tiered storage keys of a topic config. `before` is the previous config.
 ///
 /// # Errors
 /// INVALID_CONFIG, with what to do.
@@ -118,7 +118,8 @@ pub fn check_remote_deletion(node: &Node, topic: &Topic, wanted: &Config) -> Res
     .map_err(|message| Refusal::new(ResponseError::InvalidConfig, message))
 }
 
-/// The replicas that are named for partitions, and how many of both that makes; nothing where none are named.
+/// Validates a manual assignment, and returns it with its partition count and replication factor, if there is
+/// one.
 fn check_assignment(view: &View, asked: &TopicRequest) -> Result<(Moves, Option<(i32, i16)>), Refusal> {
     if asked.assignment.is_empty() {
         return Ok((Moves::default(), None));
@@ -151,7 +152,7 @@ fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
-    // Metrics have `_` for both: Kafka refuses a name that would share them with another's.
+    // Metric names use `_` for both characters, so Kafka rejects names that would collide.
     let metric = names::metric_name(name);
     match view.image.topics.keys().find(|other| names::metric_name(other) == metric) {
         None => Ok(()),
@@ -177,14 +178,15 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
     }
 }
 
-/// Makes a topic and waits until this broker serves its metadata with a leader for every partition.
+/// Creates a topic and waits until this broker sees a leader for every partition.
 ///
 /// # Errors
-/// The control plane's refusal, or REQUEST_TIMED_OUT where the object is made and nobody acts on it.
+/// The control plane's error, or REQUEST_TIMED_OUT if the KafkaTopic was created but not reconciled.
 pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
     node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
-        // By name: it has another id than its object where its records were on disks.
+        // Look up by name, because a topic whose records were already on disk has a different id from its
+        // object.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
         let topic = view.image.topic(&topic.name).filter(is_it)?;
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -192,19 +194,19 @@ pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<
     };
     node.wait_for(wait, ready).await.ok_or_else(|| {
         let message = format!(
-            "KafkaTopic for '{}' is made, but has no leaders after {wait:?}. Look at its conditions (kubectl \
-             describe kafkatopics) and at the operator's log.",
+            "KafkaTopic for '{}' was created but has no leaders after {wait:?}. Check its conditions (kubectl \
+             describe kafkatopics) and the operator's log.",
             topic.name
         );
         Refusal::new(ResponseError::RequestTimedOut, message)
     })
 }
 
-/// The topic of that name; made with the cluster's defaults where there is none, as clients may ask by
-/// Metadata (`auto.create.topics.enable`).
+/// Returns a topic, creating it with the cluster's defaults if it does not exist
+/// (`auto.create.topics.enable`).
 ///
 /// # Errors
-/// Why it could not be made.
+/// The topic could not be created.
 pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
     if let Some(topic) = node.view().image.topic(name) {
         return Ok(topic.clone());
@@ -267,8 +269,8 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
     }
 }
 
-/// As many replicas as are asked for, or as the cluster is to have brokers: nobody is there to ask whether fewer will do.
-/// While a cluster starts, that may be more than there are yet, and the client asks again.
+/// Caps a replication factor at the desired number of brokers, because no user is there to choose a lower
+/// one. While the cluster is starting, the result may exceed the registered brokers, and the client retries.
 fn affordable(view: &View, replicas: i16) -> i16 {
     let brokers = match view.image.settings.brokers {
         0 => i32::try_from(view.image.brokers.len()).unwrap_or(i32::MAX),
@@ -293,7 +295,7 @@ fn compacted(segment_bytes: i64) -> Config {
     ])
 }
 
-/// Deletes a topic and waits until this broker no longer shows it.
+/// Deletes a topic and waits until it is gone from this broker's view.
 ///
 /// # Errors
 /// The control plane's refusal, or REQUEST_TIMED_OUT.
@@ -301,12 +303,12 @@ pub async fn delete(node: &Node, id: Uuid, wait: Duration) -> Result<(), Refusal
     node.control.delete_topic(id).await?;
     let gone = |view: &View| view.image.topic_by_id(id).is_none().then_some(());
     node.wait_for(wait, gone).await.ok_or_else(|| {
-        Refusal::new(ResponseError::RequestTimedOut, format!("the topic is still there after {wait:?}"))
+        Refusal::new(ResponseError::RequestTimedOut, format!("topic deletion did not complete within {wait:?}"))
     })
 }
 
-/// Raises a topic's number of partitions, on the brokers that are named for them if some are, and waits until this broker
-/// shows them.
+/// Raises a topic's partition count, with an optional manual assignment, and waits until this broker sees the
+/// new partitions.
 ///
 /// # Errors
 /// INVALID_PARTITIONS, the control plane's refusal, or REQUEST_TIMED_OUT.
@@ -324,7 +326,7 @@ pub async fn grow(
         (partitions.len() >= wanted && partitions.iter().all(Option::is_some)).then_some(())
     };
     node.wait_for(wait, grown).await.ok_or_else(|| {
-        Refusal::new(ResponseError::RequestTimedOut, format!("no {count} partitions after {wait:?}"))
+        Refusal::new(ResponseError::RequestTimedOut, format!("the topic did not reach {count} partitions within {wait:?}"))
     })
 }
 
@@ -337,7 +339,7 @@ pub fn check_growth(topic: &Topic, count: i32) -> Result<(), Refusal> {
     let refuse = |message| Err(Refusal::new(ResponseError::InvalidPartitions, message));
     if topic.is_internal() {
         refuse(format!(
-            "The number of partitions of '{}' cannot be changed: what lies in them is found by it.",
+            "The number of partitions of '{}' cannot be changed because keys are mapped to partitions by their count.",
             topic.name
         ))
     } else if count == now {

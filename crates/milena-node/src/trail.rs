@@ -1,5 +1,6 @@
-//! The trail: a line for each login, each refusal and each change of topics, rights or settings, at a log target of its own. Where
-//! records are written and read there is nothing to tell, and nothing is done for it.
+//! The audit log. It has a line for each authentication, denied operation and change of topics, ACLs or
+//! configs, under its own log target. Successful produce and fetch requests are not logged and cost nothing
+//! here.
 
 use std::{
     collections::HashMap,
@@ -20,18 +21,18 @@ use prometheus_client::{metrics::counter::Counter, registry::Registry};
 use tokio::{runtime::Handle, time::sleep};
 use tracing::info;
 
-/// By which log collectors and `--log` know its lines.
+/// Log target of audit lines, for log collectors and `--log`.
 pub const TARGET: &str = "audit";
 
-/// So many logins and refusals of one address are told within that time. A line says how many more there were.
+/// Maximum authentication and denial lines per address in each `WINDOW`. A summary line counts the rest.
 const LINES: u64 = 100;
 const WINDOW: Duration = Duration::from_secs(10);
-/// Addresses that are told apart meanwhile; the others share what one may have.
+/// Maximum number of addresses tracked per window. All further addresses share one allowance.
 const ADDRESSES: usize = 1000;
-/// Names and reasons may be a stranger's, and as long as a request.
+/// Maximum length of a field in characters, because untrusted names can be as long as a request.
 const LONGEST: usize = 500;
 
-/// What a broker tells of who did what.
+/// The audit log of one broker.
 #[derive(Debug, Default)]
 pub struct Trail {
     refusals: Counter,
@@ -40,15 +41,15 @@ pub struct Trail {
 }
 
 impl Trail {
-    /// Has refusals and changes counted there, besides logins.
+    /// Adds the denial and change counters to `registry`.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "Operations that were refused to clients for want of rights";
+        let help = "Client operations denied by authorization";
         registry.register("refused_operations", help, self.refusals.clone());
-        let help = "Changes of topics, rights and settings that clients made";
+        let help = "Changes of topics, ACLs and configs made by clients";
         registry.register("changes", help, self.changes.clone());
     }
 
-    /// Somebody has logged in.
+    /// Logs a successful authentication.
     pub fn logged_in(&self, principal: &Principal, address: SocketAddr, listener: &str, mechanism: &str) {
         if self.is_to_be_told(address) {
             let (principal, object) = (short(principal), short(format_args!("listener/{listener}")));
@@ -56,7 +57,7 @@ impl Trail {
         }
     }
 
-    /// Somebody was not let in, who may have named a user.
+    /// Logs a failed authentication, with the claimed user if there is one.
     pub fn login_refused(&self, reason: &Denied, address: SocketAddr, listener: &str, mechanism: &str) {
         if self.is_to_be_told(address) {
             let principal = reason.user().map(|user| short(format_args!("User:{user}")));
@@ -65,7 +66,7 @@ impl Trail {
         }
     }
 
-    /// Somebody has no right to something.
+    /// Logs a denied operation.
     pub fn refused(
         &self,
         principal: &Principal,
@@ -80,7 +81,8 @@ impl Trail {
         }
     }
 
-    /// Somebody has changed something. There are never so many that one is left out: each is kept in the cluster.
+    /// Logs a change. These lines are not rate-limited, because each change is also written to the control
+    /// plane.
     pub fn changed(
         &self,
         principal: &Principal,
@@ -94,7 +96,7 @@ impl Trail {
         info!(target: TARGET, principal, %address, ?operation, object, change, "changed");
     }
 
-    /// Whether a line is written of somebody at that address, who may come back a thousand times a second.
+    /// Applies the rate limit for an address, whose client may retry a thousand times a second.
     fn is_to_be_told(&self, address: SocketAddr) -> bool {
         let mut told = self.told.lock();
         if told.is_empty()
@@ -110,7 +112,7 @@ impl Trail {
     }
 }
 
-/// Begins to count anew after a while, and says what was left out.
+/// Resets the rate limits at the end of the window and logs how many lines were suppressed.
 async fn tell_left_out(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     sleep(WINDOW).await;
     let told = std::mem::take(&mut *told.lock());
@@ -120,17 +122,17 @@ async fn tell_left_out(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     }
 }
 
-/// Whether a change was made, though it may not be in force yet.
+/// Returns whether a change was stored, even if it has not taken effect yet.
 pub fn is_made<T>(done: &Result<T, Refusal>) -> bool {
     done.as_ref().err().is_none_or(|refusal| refusal.code == ResponseError::RequestTimedOut)
 }
 
-/// What is changed by settings of one broker, or of all.
+/// Returns the audit object name for the config of one broker or all brokers.
 pub fn object_of_brokers(id: Option<i32>) -> String {
     id.map_or_else(|| format!("cluster/{CLUSTER_NAME}"), |id| format!("broker/{id}"))
 }
 
-/// Changes of settings. None of them is a secret: DescribeConfigs shows them all.
+/// Formats config changes. No value is secret, because DescribeConfigs shows them all.
 pub fn shown(changes: &ConfigChanges) -> String {
     let change = |(name, value): (&String, &Option<String>)| match value {
         Some(value) => format!("{name}={value}"),

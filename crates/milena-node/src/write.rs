@@ -1,4 +1,4 @@
-//! Writes answers. Other connections have their turn meanwhile, and a client that reads nothing is given up in the end.
+//! Writes responses, yielding to other connections and disconnecting clients that stop reading.
 
 use std::{io, time::Duration};
 
@@ -12,9 +12,9 @@ use tokio::{
 
 use crate::node::Node;
 
-/// How often a client that reads nothing is thought of.
+/// Interval between checks on a client that is not reading.
 const STALLED_READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a client may read nothing of its answer while memory for answers is short.
+/// Maximum time that a client may stop reading while the response budget is full.
 const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a few bytes.
@@ -39,10 +39,10 @@ pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8])
     Ok(())
 }
 
-/// Writes a frame, and lets other connections have their turn meanwhile.
+/// Writes a frame, yielding to other connections between chunks.
 ///
 /// # Errors
-/// What the socket or a file says, or that the other side reads nothing.
+/// The socket or a file failed, or the peer stopped reading.
 pub async fn write_frame(
     connection: &Connection,
     mut frame: ResponseFrame,
@@ -50,13 +50,14 @@ pub async fn write_frame(
     share: &mut FairShare,
 ) -> io::Result<()> {
     let mut waits = None;
-    // While others go on its memory counts, all of it until the client has taken the end: a part that is sent frees nothing.
+    // While this task waits, the whole frame counts against the budget, because sending a part frees no
+    // memory.
     let memory = frame.memory();
     let mut holds = || {
         let bytes = memory.saturating_add(connection.unsent());
         waits.get_or_insert_with(|| node.limits.responses.waiting()).holds(bytes);
     };
-    // What is before and behind records in files goes into the same packets.
+    // Cork the socket, so that the bytes around file-backed records share packets with them.
     let held_back = frame.has_files() && connection.hold_partial_packets(true);
     while !frame.is_empty() {
         match connection.try_send(&mut frame) {
@@ -84,7 +85,7 @@ pub async fn write_frame(
     Ok(())
 }
 
-/// Waits until the client has taken some bytes, which may take long unless memory is short.
+/// Waits until the socket is writable. The time limit is short only while the response budget is full.
 async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> {
     let max_idle = node.config().max_idle;
     let begun = Instant::now();
@@ -96,13 +97,13 @@ async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> 
             return Err(idle(max_idle));
         }
         if begun.elapsed() >= STALLED_READER_TIMEOUT && node.limits.responses.is_full() {
-            let message = "memory for answers is short (milena.queued.max.response.bytes), and the client reads nothing";
+            let message = "the response budget is full (milena.queued.max.response.bytes) and the client is not reading";
             return Err(io::Error::new(io::ErrorKind::TimedOut, message));
         }
     }
 }
 
-/// The error of a connection on which nothing has moved for too long.
+/// Returns the error for a connection that has been idle for too long.
 pub fn idle(limit: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("nothing moved for {limit:?} (connections.max.idle.ms)"))
+    io::Error::new(io::ErrorKind::TimedOut, format!("connection was idle for {limit:?} (connections.max.idle.ms)"))
 }

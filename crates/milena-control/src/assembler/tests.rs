@@ -69,7 +69,7 @@ fn a_topic_made_anew_under_an_old_name_takes_its_place() {
     let mut assembler = Assembler::default();
     assembler.apply_topic(&topic("sample", ID));
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE)], &[]));
-    // The new object may be seen before the old one's end.
+    // The new object may arrive before the old one's deletion.
     assembler.apply_topic(&topic("sample", OTHER));
     assembler.apply_partitions(&object(&[(&key(OTHER, 0), STATE)], &[ID]));
     assembler.remove_topic(&topic("sample", ID));
@@ -119,7 +119,7 @@ fn what_is_held_has_no_state() {
         (sample.partition(0).is_some(), sample.partition(1).is_some(), sample.partition_count(), held)
     };
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // A restore is declared, and the object has not taken note of it.
+    // A restore is declared, and the object has not acknowledged it.
     assembler.set_declared(Some("true".to_owned()));
     assert_eq!(known(&assembler), (false, false, 2, 2));
     object.spec.restored = "true".to_owned();
@@ -130,7 +130,7 @@ fn what_is_held_has_no_state() {
     assembler.apply_partitions(&object);
     assembler.set_declared(None);
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // One that a broker has reported.
+    // A hold that a broker's report has caused.
     object.spec.held = [(key(ID, 0), "broker 2".to_owned())].into();
     assembler.apply_partitions(&object);
     assert_eq!(known(&assembler), (false, true, 2, 1));

@@ -4,8 +4,8 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-/// What this version has of that which every broker of a cluster has to have before a client may use it, under Kafka's
-/// names and with the highest level of each.
+/// The features of this version with their highest levels, under Kafka's names. Clients may use a feature
+/// only once every broker supports it.
 const OWN: &[(&str, i16)] = &[
     ("group.version", 1),
     (SHARE_VERSION, 2),
@@ -14,12 +14,12 @@ const OWN: &[(&str, i16)] = &[
     (NEARBY_READS, 1),
 ];
 
-/// Share groups from level 1 on, their dead-letter topics from level 2 on.
+/// Enables share groups at level 1, and their dead-letter topics at level 2.
 pub const SHARE_VERSION: &str = "share.version";
 /// Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// The feature of a follower that is fit for consumers that have not asked to read there. Clients are not told of it.
+/// Lets followers serve consumers that did not request follower fetching. Not advertised to clients.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
 /// The feature of a broker that reads its cluster's bucket. Records leave the disks only once every broker has it.
@@ -32,28 +32,28 @@ static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 pub struct Features(Vec<(String, i16)>);
 
 impl Features {
-    /// What this broker has.
+    /// Returns the features of this broker.
     pub fn own() -> Features {
         let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 2));
         Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 
-    /// The brokers of this process have a bucket. To be called before they say what they have.
+    /// Declares that the brokers of this process have a bucket. Call it before they publish their features.
     pub fn announce_object_storage() {
         HAS_OBJECT_STORAGE.store(true, Ordering::Relaxed);
     }
 
-    /// The level of a feature, 0 for none.
+    /// Returns the level of a feature, or 0 if it is not supported.
     pub fn level(&self, name: &str) -> i16 {
         self.0.iter().find(|(known, _)| known == name).map_or(0, |(_, level)| *level)
     }
 
-    /// Names and levels.
+    /// Returns the names and levels.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i16)> {
         self.0.iter().map(|(name, level)| (name.as_str(), *level))
     }
 
-    /// What all of them have.
+    /// Returns the features that all sets share, each at its lowest level.
     pub fn common<'a>(mut all: impl Iterator<Item = &'a Features>) -> Features {
         let mut common = all.next().cloned().unwrap_or_default();
         for features in all {
@@ -64,7 +64,7 @@ impl Features {
     }
 }
 
-/// `group.version=1`, with commas between several.
+/// Formats a comma-separated list of entries such as `group.version=1`.
 impl fmt::Display for Features {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text: Vec<String> = self.iter().map(|(name, level)| format!("{name}={level}")).collect();
@@ -75,7 +75,7 @@ impl fmt::Display for Features {
 impl FromStr for Features {
     type Err = std::convert::Infallible;
 
-    /// What cannot be read is not there.
+    /// Parses a list, skipping invalid entries.
     fn from_str(text: &str) -> Result<Features, Self::Err> {
         let read = |text: &str| {
             let (name, level) = text.split_once('=')?;

@@ -1,5 +1,5 @@
-//! One immutable picture of the cluster. A change makes a new picture that shares all the rest with the old
-//! one, so that 10,000 topics cost a change no more than ten do.
+//! The metadata image: an immutable snapshot of the cluster. A new image shares everything unchanged with the
+//! old one, so a change costs no more with 10,000 topics than with 10.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::{ClientZones, Features, Users};
 use crate::{ConfigChanges, Origin};
 
-/// Brokers, topics and settings at one moment.
+/// A snapshot of brokers, topics and configs.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterImage {
     /// Position among the images that this process has built: a later image has a higher number.
@@ -32,26 +32,26 @@ pub struct ClusterImage {
     pub topics: OrdMap<Arc<str>, Arc<Topic>>,
     /// The names of the topics above, by topic id (KIP-516).
     pub names: HashMap<Uuid, Arc<str>>,
-    /// Ids of topics whose deletion is recorded: their data may go.
+    /// Ids of topics whose deletion is recorded. Their data may be removed.
     pub deleted: HashSet<Uuid>,
-    /// Ids of all topics that have partition state, those without a name (found missing) included: their data
+    /// Ids of all topics that have partition state, including those whose KafkaTopic is missing. Their data
     /// is kept.
     pub known: HashSet<Uuid>,
-    /// Deleted topics that can be brought back: their data is kept, too, and served to nobody.
+    /// Soft-deleted topics. Their data is kept but not served.
     pub away: HashMap<Uuid, Arc<DeletedTopic>>,
-    /// Partitions on which no broker may act until their newest state is put back, for etcd was restored (rule 13). They have
-    /// no state here.
+    /// Partitions on hold after an etcd restore, until their newest state is recovered (rule 13). They have
+    /// no state in the image.
     pub held: HashSet<PartitionKey>,
-    /// How many partitions there are of which this broker remembers a newer state than it is shown.
+    /// Number of partitions for which this broker remembers a newer state than the API server has.
     pub older: usize,
-    /// Whether this is what the broker remembered of its former life, because the control plane cannot be reached
-    /// (rule 10).
+    /// Whether the image was saved by the broker's previous incarnation, and is used because the control
+    /// plane is unreachable (rule 10).
     pub from_memory: bool,
-    /// Whether the broker could not keep on its disk that it saw this.
+    /// Whether the broker failed to save this image to disk.
     pub unkept: bool,
-    /// Settings that can change while brokers run.
+    /// Dynamic config of brokers and groups.
     pub settings: Arc<Settings>,
-    /// Users, their rights, quotas and passwords.
+    /// Users with their ACLs, quotas and credentials.
     pub users: Arc<Users>,
     /// KafkaMirrors of this cluster.
     pub mirrors: Arc<MirrorPlans>,
@@ -59,7 +59,7 @@ pub struct ClusterImage {
     pub zones: Arc<ClientZones>,
 }
 
-/// What settings are of, as `kafka-configs.sh` names it.
+/// The entity that a config belongs to, as in `kafka-configs.sh`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entity<'a> {
     /// All brokers.
@@ -76,27 +76,27 @@ impl From<Option<i32>> for Entity<'_> {
     }
 }
 
-/// Settings of brokers and groups, as they are kept.
+/// The stored config of brokers and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// Of all brokers.
+    /// Config of all brokers.
     pub all: Config,
-    /// Of single ones, by broker id: they go before those of all.
+    /// Per-broker overrides, by broker id.
     #[serde(default)]
     pub own: BTreeMap<i32, Config>,
-    /// Of single groups, by group id.
+    /// Group configs, by group id.
     #[serde(default)]
     pub groups: BTreeMap<String, Config>,
-    /// What brokers go by where those do not say.
+    /// Defaults for keys that are set nowhere else.
     #[serde(default)]
     pub usual: Config,
-    /// How many brokers the cluster is to have; 0 where that is not known.
+    /// Desired number of brokers, or 0 if unknown.
     #[serde(default)]
     pub brokers: i32,
 }
 
 impl Settings {
-    /// What a KafkaCluster says. A name that is no broker id is passed over.
+    /// Extracts the config from a KafkaCluster, skipping per-broker keys that are not broker ids.
     pub fn of(spec: &KafkaClusterSpec) -> Settings {
         let own = spec.config_by_broker.iter();
         Settings {
@@ -108,7 +108,7 @@ impl Settings {
         }
     }
 
-    /// Sets (some) or resets (none) settings.
+    /// Sets (`Some`) or resets (`None`) config keys of an entity.
     pub fn change(&mut self, entity: Entity<'_>, changes: &ConfigChanges) {
         let config = match entity {
             Entity::AllBrokers => &mut self.all,
@@ -126,27 +126,26 @@ impl Settings {
     }
 }
 
-/// A broker as clients reach it.
+/// A broker's addresses, liveness and features.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerInfo {
-    /// Host name or address for clients; none: the address on which the client reached this process.
+    /// Host name or address for clients. If `None`, the address on which the client reached this process.
     pub host: Option<Arc<str>>,
     /// Port for clients.
     pub port: u16,
-    /// Address for other brokers, where it is another one than clients are told: names may be known late.
+    /// Address for other brokers, if it differs from the advertised one. DNS names may resolve late.
     pub pod_ip: Option<Arc<str>>,
     /// Failure domain (`broker.rack`).
     pub rack: Option<Arc<str>>,
-    /// Whether it is believed to be up: a hint for clients, and for leaders.
+    /// Whether the broker is considered up. This is only a hint for clients and leaders.
     pub alive: bool,
-    /// Partitions that it cannot serve, as it says.
+    /// Partitions that the broker reports it cannot serve.
     pub offline: Arc<Offline>,
-    /// What it has of that which clients may use only once every broker has it.
+    /// Features that the broker supports.
     pub features: Features,
-    /// Where other brokers and the operator reach it, and by which key they know it; none: it runs the first release, or is
-    /// alone.
+    /// Internal port and public key. `None` if the broker runs the first release or is the only one.
     pub internal: Option<Endpoint>,
-    /// The key by which it knows the operator.
+    /// The operator key that this broker trusts.
     pub operator: Option<PublicKey>,
 }
 
@@ -157,28 +156,29 @@ pub struct Topic {
     pub id: Uuid,
     /// Kafka's name of the topic.
     pub name: Arc<str>,
-    /// Settings that differ from the broker's defaults.
+    /// Topic config overrides.
     pub config: Config,
-    /// Replicas that the topic was asked to have for each partition; none where it has the cluster's default.
+    /// Requested replication factor, or `None` for the cluster's default.
     pub replicas: Option<i32>,
-    /// By partition number; none where the state is not known (yet).
+    /// States by partition number, with `None` for a state that is not known yet.
     pub partitions: Vec<Option<PartitionState>>,
     /// Whether each partition has records in the bucket, by partition number. Partitions may have no entry.
     pub remote: BTreeMap<i32, RemoteState>,
-    /// The KafkaMirror that it belongs to, before the cut and after it.
+    /// The KafkaMirror that owns the topic, both before and after the cutover.
     pub mirror: Option<Arc<str>>,
-    /// The topic that it follows at that mirror's source.
+    /// The topic at the mirror's source.
     pub origin: Option<Origin>,
 }
 
 impl Topic {
-    /// Kafka hides these from consumers that subscribe by pattern, and refuses clients' writes to them.
+    /// Returns whether this is an internal topic, which pattern subscriptions skip and clients cannot write
+    /// to.
     #[inline]
     pub fn is_internal(&self) -> bool {
         names::is_internal(&self.name)
     }
 
-    /// The id by which a mirror's source knows the topic. Mostly it is ours.
+    /// Returns the topic's id at the mirror's source, which usually equals the local id.
     pub fn source_id(&self) -> Uuid {
         self.origin.as_ref().and_then(|origin| origin.id).unwrap_or(self.id)
     }
@@ -195,31 +195,31 @@ impl Topic {
             .all(|state| state.as_ref().is_some_and(|it| it.mirror.as_deref() == Some(mirror)))
     }
 
-    /// Whether a broker leads any of its partitions.
+    /// Returns whether `broker` leads any partition of the topic.
     pub fn is_led_by(&self, broker: i32) -> bool {
         self.partitions.iter().flatten().any(|state| state.leader == Some(broker))
     }
 
-    /// The state of one partition.
+    /// Returns the state of a partition.
     #[inline]
     pub fn partition(&self, index: i32) -> Option<&PartitionState> {
         self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
-    /// Number of partitions, as clients count them.
+    /// Returns the number of partitions that clients see.
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
 }
 
 impl ClusterImage {
-    /// The topic of that name.
+    /// Returns the topic with this name.
     #[inline]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
-    /// The topic of that id.
+    /// Returns the topic with this id.
     #[inline]
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.topics.get(self.names.get(&id)?)
@@ -237,28 +237,28 @@ impl ClusterImage {
         self.known.len() != self.names.len() + self.away.len()
     }
 
-    /// What every broker has, those included that are down.
+    /// Returns the features that all brokers support, including brokers that are down.
     pub fn features(&self) -> Features {
         Features::common(self.brokers.values().map(|broker| &broker.features))
     }
 
-    /// The leader of a partition, as far as it is known and there is one.
+    /// Returns the leader of a partition, if it has one.
     pub fn leader(&self, topic: &str, index: i32) -> Option<i32> {
         self.topic(topic)?.partition(index)?.leader
     }
 
-    /// Whether that broker leads any partition.
+    /// Returns whether `broker` leads any partition.
     pub fn is_led_by(&self, broker: i32) -> bool {
         self.topics.values().any(|topic| topic.is_led_by(broker))
     }
 
-    /// The broker, if it is believed to be up.
+    /// Returns the broker if it is considered up.
     #[inline]
     pub fn live_broker(&self, id: i32) -> Option<&BrokerInfo> {
         self.brokers.get(&id).filter(|broker| broker.alive)
     }
 
-    /// Puts a topic in, in the place of one with the same name or the same id.
+    /// Inserts a topic, replacing any with the same name or id.
     pub fn put_topic(&mut self, topic: Arc<Topic>) {
         if let Some(old_name) = self.names.get(&topic.id).filter(|name| **name != topic.name).cloned() {
             self.topics.remove(&old_name);
@@ -266,15 +266,16 @@ impl ClusterImage {
         if let Some(old) = self.topics.get(&topic.name).filter(|old| old.id != topic.id).map(|old| old.id) {
             self.names.remove(&old);
         }
-        // Mostly its state alone is new: what stays is shared with the picture before, and not copied.
+        // Usually only the state changed. Skip the insert so that the map stays shared with the previous
+        // image.
         if self.names.get(&topic.id) != Some(&topic.name) {
             self.names.insert(topic.id, topic.name.clone());
         }
         self.topics.insert(topic.name.clone(), topic);
     }
 
-    /// Topics that are new or different in a newer picture, and those that it lacks. Pictures share what did not change, so
-    /// this costs as much as there are differences.
+    /// Returns the topics that are new or changed in `newer`, and the topics that it lacks. The cost is
+    /// proportional to the differences, because images share unchanged parts.
     pub fn differences(&self, newer: &ClusterImage) -> (Vec<Arc<Topic>>, Vec<Arc<Topic>>) {
         let (mut changed, mut gone) = (Vec::new(), Vec::new());
         for item in self.topics.diff(&newer.topics) {
@@ -290,7 +291,7 @@ impl ClusterImage {
         (changed, gone)
     }
 
-    /// Takes a topic out of clients' sight.
+    /// Hides a topic from clients.
     pub fn remove_topic(&mut self, id: Uuid) {
         if let Some(name) = self.names.remove(&id) {
             self.topics.remove(&name);

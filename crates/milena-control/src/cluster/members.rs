@@ -1,5 +1,5 @@
-//! Who may speak for whom: what Leases say of the processes of a cluster. A key proves who is at the other end. Brokers of the
-//! first release have none: until the last of them is replaced, its address in its Lease stands for it.
+//! Identifies the cluster's processes from their Leases. A peer normally authenticates with a key. Brokers of
+//! the first release have none, so the address in their Lease identifies them until they are replaced.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use milena_internal::{Member, PublicKey};
 use super::{BrokerInfo, ClusterImage};
 
 impl ClusterImage {
-    /// The key by which the broker `me` knows another process of the cluster.
+    /// Returns the key that broker `me` expects from `member`.
     pub fn key_of(&self, member: Member, me: i32) -> Option<PublicKey> {
         match member {
             Member::Broker(id) => self.brokers.get(&id)?.internal.map(|endpoint| endpoint.key),
@@ -16,25 +16,26 @@ impl ClusterImage {
         }
     }
 
-    /// Whether broker `id` runs the first release, lives, and connects from that address.
+    /// Returns whether broker `id` is alive, runs the first release, and has the address `from`.
     pub fn is_first_release_at(&self, id: i32, from: IpAddr) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.alive && broker.is_first_release_at(from))
     }
 
-    /// Whether any broker does.
+    /// Returns whether any live first-release broker has the address `from`.
     pub fn has_first_release_at(&self, from: IpAddr) -> bool {
         self.brokers.values().any(|broker| broker.alive && broker.is_first_release_at(from))
     }
 
-    /// Whether somebody has gone back to the first release, whose operator has no key: a broker of that release has started,
-    /// and no operator has told it its key since.
+    /// Returns whether the operator was rolled back to the first release, which has no key. The sign is a
+    /// first-release broker that no operator has given a key.
     pub fn has_first_operator(&self) -> bool {
         self.brokers.values().any(|broker| broker.is_first_release() && broker.operator.is_none())
     }
 }
 
 impl BrokerInfo {
-    /// In Kubernetes alone: the brokers of one process are of one release.
+    /// Returns whether the broker runs the first release. This happens only in Kubernetes, because brokers in
+    /// one process share a release.
     fn is_first_release(&self) -> bool {
         self.internal.is_none() && self.pod_ip.is_some()
     }
@@ -107,7 +108,7 @@ mod tests {
         }
         assert!(image.has_first_release_at("10.0.0.2".parse().unwrap()));
         assert!(!image.has_first_release_at("10.0.0.4".parse().unwrap()));
-        // The roll is over.
+        // The rolling upgrade is complete.
         image.brokers.insert(1, broker(Some("10.0.0.2"), Some(key()), None));
         assert!(!image.has_first_release_at("10.0.0.2".parse().unwrap()));
     }
@@ -115,12 +116,12 @@ mod tests {
     #[test]
     fn an_operator_of_the_first_release_leaves_its_brokers_without_a_key() {
         let new = || broker(Some("10.0.0.1"), Some(key()), None);
-        assert!(!image([new()]).has_first_operator(), "the operator has just not come to it");
+        assert!(!image([new()]).has_first_operator(), "the operator has not published its key yet");
         assert!(
             !image([new(), broker(Some("10.0.0.2"), None, Some(key()))]).has_first_operator(),
             "an upgrade"
         );
-        assert!(image([new(), broker(Some("10.0.0.2"), None, None)]).has_first_operator(), "the way back");
+        assert!(image([new(), broker(Some("10.0.0.2"), None, None)]).has_first_operator(), "a rollback");
         assert!(!image([broker(None, None, None)]).has_first_operator(), "alone in a process");
     }
 }

@@ -1,4 +1,4 @@
-//! Users as brokers go by them: what they may do, how much they may use, and what their passwords are checked against.
+//! Users in the metadata image: their ACLs, quotas and SCRAM credentials.
 
 use std::sync::Arc;
 
@@ -11,42 +11,42 @@ use milena_crds::{
     user::{Authorization, SharedQuotas},
 };
 
-/// All users, and what the KafkaCluster says of them. A change makes a new one that shares the rest with the old one.
+/// All users, with the KafkaCluster's authorization and quota config. Clones share unchanged parts.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
-    /// Who needs no rights; none where everybody may do everything.
+    /// Authorization config, or `None` if authorization is disabled.
     pub authorization: Option<Arc<Authorization>>,
     /// Quotas that belong to no single user.
     pub quotas: Arc<SharedQuotas>,
     /// The KafkaUsers, by the name of the object.
     pub objects: OrdMap<Arc<str>, Arc<User>>,
-    /// What users may do.
+    /// ACLs of all users.
     pub acls: Acls,
-    /// What passwords are checked against, by Kafka's name of the user.
+    /// SCRAM credentials, by Kafka user name.
     pub credentials: OrdMap<Arc<str>, Arc<UserCredentials>>,
-    /// The names of each user's objects, by Kafka's name of the user: mostly one.
+    /// Names of each user's KafkaUsers, by Kafka user name. Most users have one.
     pub by_user: HashMap<Arc<str>, OrdSet<Arc<str>>>,
     /// How many of the objects have quotas.
     pub limited: usize,
 }
 
-/// A KafkaUser as brokers go by it.
+/// The parts of a KafkaUser that brokers use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct User {
-    /// Kafka's name of the user.
+    /// Kafka user name.
     pub name: Arc<str>,
-    /// What the object asks for.
+    /// The KafkaUser's spec.
     pub spec: KafkaUserSpec,
 }
 
 impl Users {
-    /// Takes over what a KafkaCluster says; answers whether that is new.
+    /// Applies a KafkaCluster's authorization and quota config. Returns whether it changed.
     pub fn apply_cluster(&mut self, spec: &KafkaClusterSpec) -> bool {
         let nothing = SharedQuotas::default();
         self.set_shared(spec.authorization.as_ref(), spec.quotas.as_ref().unwrap_or(&nothing))
     }
 
-    /// Puts other things in the place of what belongs to no single user; answers whether they are new.
+    /// Replaces the authorization config and shared quotas. Returns whether they changed.
     pub fn set_shared(&mut self, authorization: Option<&Authorization>, quotas: &SharedQuotas) -> bool {
         if self.authorization.as_deref() == authorization && *self.quotas == *quotas {
             return false;
@@ -56,7 +56,7 @@ impl Users {
         true
     }
 
-    /// Takes in a KafkaUser that was made or changed; answers whether that says anything new.
+    /// Applies a created or updated KafkaUser. Returns whether anything changed.
     pub fn apply(&mut self, object: &KafkaUser) -> bool {
         let name = Arc::from(object.name_any());
         let user = User { name: Arc::from(object.user_name()), spec: object.spec.clone() };
@@ -77,7 +77,7 @@ impl Users {
         true
     }
 
-    /// Forgets a KafkaUser; answers whether it was there.
+    /// Removes a KafkaUser. Returns whether it existed.
     pub fn remove(&mut self, object: &str) -> bool {
         let Some(former) = self.objects.remove(object) else { return false };
         self.limited -= usize::from(has_quotas(&former.spec));
@@ -97,24 +97,24 @@ impl Users {
         self.index(user);
     }
 
-    /// The rules of all objects of a user count.
+    /// Rebuilds a user's ACLs from all of its KafkaUsers.
     fn index(&mut self, user: &str) {
         let rules = self.of_user(user).flat_map(|(_, user)| acls(&user.spec)).cloned().collect();
         self.acls.set(user, rules);
     }
 
-    /// Whether anybody's use of brokers is limited.
+    /// Returns whether any quota is configured.
     pub fn has_quotas(&self) -> bool {
         self.limited > 0 || *self.quotas != SharedQuotas::default()
     }
 
-    /// The objects of a user, by Kafka's name.
+    /// Returns the KafkaUsers of a Kafka user name.
     pub fn of_user(&self, user: &str) -> impl Iterator<Item = (&Arc<str>, &Arc<User>)> {
         let names = self.by_user.get(user).into_iter().flatten();
         names.filter_map(|name| self.objects.get_key_value(name))
     }
 
-    /// Puts what all passwords are checked against in the place of what was known; answers whether that is new.
+    /// Replaces all credentials. Returns whether they changed.
     pub fn set_credentials(&mut self, all: impl Iterator<Item = UserCredentials>) -> bool {
         let new = all.map(|one| (Arc::from(one.user.as_str()), Arc::new(one))).collect();
         let is_new = self.credentials != new;
@@ -127,7 +127,7 @@ fn has_quotas(spec: &KafkaUserSpec) -> bool {
     spec.quotas.is_some() || !spec.quotas_by_client.is_empty()
 }
 
-/// The rules of a KafkaUser.
+/// Returns the ACL rules of a KafkaUser.
 pub fn acls(spec: &KafkaUserSpec) -> &[AclRule] {
     spec.authorization.as_ref().map(|authorization| authorization.acls.as_slice()).unwrap_or_default()
 }

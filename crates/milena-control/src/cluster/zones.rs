@@ -1,22 +1,22 @@
-//! Which zone a client is in, by its address.
+//! Maps client addresses to zones.
 
 use std::{net::IpAddr, sync::Arc};
 
 use milena_crds::zones::{RangesByZone, ZoneMap, Zones};
 
-/// What is known of the zones of clients, and what the KafkaCluster wants done with that.
+/// The zones of client addresses, and the zone-aware features that the KafkaCluster enables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientZones {
-    /// Consumers are sent to a replica in their zone.
+    /// Whether consumers are sent to a replica in their zone.
     pub read_nearby: bool,
-    /// The operator wants to know which zones records come from.
+    /// Whether the operator needs to know which zones produce records, in order to place leaders.
     pub lead_near_producers: bool,
     written: ZoneMap,
     of_nodes: ZoneMap,
 }
 
 impl ClientZones {
-    /// By what a KafkaCluster says, and what the operator has read from nodes.
+    /// Combines the KafkaCluster's zone config with the ranges that the operator read from nodes.
     pub fn new(wanted: &Zones, of_nodes: &RangesByZone) -> ClientZones {
         ClientZones {
             read_nearby: wanted.read_nearby,
@@ -26,12 +26,12 @@ impl ClientZones {
         }
     }
 
-    /// Whether the zone of no address is known.
+    /// Returns whether no address has a known zone.
     pub fn is_empty(&self) -> bool {
         self.written.is_empty() && self.of_nodes.is_empty()
     }
 
-    /// The zone of an address. What people have written goes before what nodes say.
+    /// Returns the zone of an address. Configured ranges take precedence over node ranges.
     pub fn zone_of(&self, address: IpAddr) -> Option<&Arc<str>> {
         self.written.zone_of(address).or_else(|| self.of_nodes.zone_of(address))
     }

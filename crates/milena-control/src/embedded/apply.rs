@@ -1,4 +1,5 @@
-//! What `kubectl apply` does, for files: makes what is missing, changes what differs, refuses what can never be.
+//! `kubectl apply` for standalone mode: creates missing objects, updates changed ones, and rejects invalid
+//! changes.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use milena_crds::{
 use super::{files::FileError, manifest::Manifest, store::Store};
 use crate::{ConfigChanges, cluster::Entity, users::CredentialEdit};
 
-/// Checks all manifests, then applies them in order; answers what changed, in words.
+/// Validates all manifests, then applies them in order. Returns a line for each change.
 pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, String> {
     let cluster = cluster_name(store, manifests);
     for manifest in manifests {
@@ -55,7 +56,7 @@ pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, S
     Ok(changes)
 }
 
-/// What CEL rules refuse in Kubernetes because the object exists already.
+/// Rejects the changes to an existing KafkaTopic that CEL rules reject in Kubernetes.
 fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Result<(), String> {
     let name = topic.metadata.name.as_deref().unwrap_or_default();
     let Some(old) = store.topic(name) else {
@@ -82,7 +83,7 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
     Ok(())
 }
 
-/// The name of the cluster that comes with the manifests, or is here.
+/// Returns the cluster name from the manifests, or else from the stored KafkaCluster.
 fn cluster_name(store: &Store, manifests: &[Manifest]) -> Option<String> {
     let applied = manifests.iter().find_map(|manifest| match manifest {
         Manifest::Cluster(cluster) => cluster.metadata.name.clone(),
@@ -92,7 +93,7 @@ fn cluster_name(store: &Store, manifests: &[Manifest]) -> Option<String> {
 }
 
 fn check_cluster_name(cluster: Option<&str>, given: &str) -> Result<(), String> {
-    // There are no namespaces here.
+    // Standalone mode has no namespaces.
     let name = namespaces::split(given).map_or(given, |(_, name)| name);
     match cluster.filter(|cluster| *cluster != name) {
         Some(cluster) => Err(format!("spec.cluster is '{given}'; allowed here: '{cluster}'")),
@@ -116,7 +117,8 @@ fn apply_cluster(store: &mut Store, cluster: &KafkaCluster) -> Result<Option<Str
     Ok(Some(format!("kafkacluster/{name} {}", if new { "created" } else { "configured" })))
 }
 
-/// Sets and resets what differs from the KafkaCluster applied last. What clients have set since stays.
+/// Applies the group configs that differ from the last applied KafkaCluster. Other changes by clients are
+/// kept.
 fn apply_groups(store: &mut Store, groups: &BTreeMap<String, Config>) -> Result<(), FileError> {
     let before = store.cluster().spec.config_by_group.clone();
     let mut changes = BTreeMap::<&str, ConfigChanges>::new();
@@ -155,7 +157,7 @@ fn apply_topic(store: &mut Store, topic: &KafkaTopic) -> Result<Option<String>, 
     Ok(Some(format!("kafkatopic/{name} configured")))
 }
 
-/// How a mirror's source is reached, by the Secrets beside it.
+/// Resolves the client properties of a mirror's source, using the Secrets among the manifests.
 fn check_mirror(manifests: &[Manifest], mirror: &KafkaMirror) -> Result<ClientProperties, String> {
     let secret = |manifest: &Manifest| {
         let Manifest::Secret(secret) = manifest else { return None };
@@ -192,7 +194,7 @@ fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result
     }
 }
 
-/// What the file leaves out stays as clients have set it since.
+/// Applies a KafkaUser. Fields that the manifest omits keep the values that clients have set.
 fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, String> {
     let name = user.metadata.name.as_deref().unwrap_or_default();
     let mut spec = user.spec.clone();
@@ -211,7 +213,7 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     }
     if let Some(password) = password(manifests, user)? {
         let user = user.user_name();
-        // Nobody waits for the answer to somebody who is not there.
+        // Decoys only hide unknown users from clients, so no real ones are needed here.
         let nobody = Decoys::new(&[]);
         if !is_password(store.credentials_of(&user), &user, &password, &nobody) {
             is_new = true;
@@ -224,7 +226,7 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     Ok(is_new.then(|| format!("kafkauser/{name} {what}")))
 }
 
-/// The password that a user is to have, where one is needed.
+/// Returns the user's password, if its authentication type needs one.
 fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, String> {
     let Some(authentication) = &user.spec.authentication else { return Ok(None) };
     match authentication.kind {
@@ -234,8 +236,8 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
     let SecretKey { name, key } = match &authentication.password {
         Some(password) => &password.value_from.secret_key_ref,
         None => {
-            return Err("spec.authentication.password is missing: without Kubernetes nobody makes one. Put it into a \
-                        Secret of the same file"
+            return Err("spec.authentication.password is missing, and standalone mode does not generate passwords. Put it in a \
+                        Secret in the same file"
                 .to_owned());
         }
     };
@@ -244,12 +246,12 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
         _ => None,
     });
     let value = data.and_then(|data| data.get(key));
-    let value = value.ok_or_else(|| format!("there is no Secret {name} with the key {key} beside it"))?;
+    let value = value.ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
     let password = String::from_utf8(value.0.clone()).ok();
-    // As in Kubernetes: editors leave the end of a line.
+    // Trim the trailing newline that editors add, as in Kubernetes.
     let password = password.map(|password| password.trim_end_matches(['\r', '\n']).to_owned());
     password
         .filter(|password| !password.is_empty())
         .map(Some)
-        .ok_or_else(|| format!("{key} of Secret {name} is no text"))
+        .ok_or_else(|| format!("{key} of Secret {name} is empty or not valid UTF-8"))
 }

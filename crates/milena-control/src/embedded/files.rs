@@ -1,4 +1,5 @@
-//! Objects as YAML files, one an object, in a folder for each kind: what the API server is to a cluster.
+//! Stores each object as a YAML file, with a directory per kind. This replaces the API server in standalone
+//! mode.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -11,67 +12,67 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::yaml;
 
-/// Largest object that is read, in bytes; etcd's limit, too.
+/// Maximum size of an object in bytes, the same as in etcd.
 const MAX_OBJECT_BYTES: u64 = 3 * 1024 * 1024 / 2;
 
-/// Who may read a file: whoever the umask lets, or its owner alone.
+/// File modes: readable as the umask allows, or only by the owner.
 const PUBLIC: u32 = 0o666;
 const SECRET: u32 = 0o600;
 
-/// Files that are made durable at a time.
+/// Maximum number of concurrent fsyncs.
 const SYNCERS: usize = 8;
 
 /// A file that cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
         /// The file.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The file holds no such object.
+    /// The file does not contain a valid object.
     #[error(
-        "{path} is not readable as an object: {reason}. It was written by Milena; put it back from a copy, or move it away"
+        "{path} is not a valid object: {reason}. Milena wrote this file; restore it from a backup or move it elsewhere"
     )]
     Content {
         /// The file.
         path: PathBuf,
-        /// What does not fit.
+        /// Why it is invalid.
         reason: String,
     },
 }
 
-/// The folder of all objects.
+/// The directory that holds all objects.
 #[derive(Debug)]
 pub struct ObjectFiles {
     root: PathBuf,
 }
 
 impl ObjectFiles {
-    /// Objects in `root`, which is made where it is missing.
+    /// Opens the store in `root`, creating the directory if needed.
     ///
     /// # Errors
-    /// The folder cannot be made.
+    /// The directory cannot be created.
     pub fn open(root: PathBuf) -> Result<ObjectFiles, FileError> {
-        fs::create_dir_all(&root).map_err(failed("make", &root))?;
+        fs::create_dir_all(&root).map_err(failed("create", &root))?;
         Ok(ObjectFiles { root })
     }
 
-    /// Whether the file system takes `Orders` and `orders` for one name there.
+    /// Returns whether the file system is case-insensitive.
     pub fn ignores_case(&self) -> bool {
         let shouted = self.root.file_name().map(|name| self.root.with_file_name(name.to_ascii_uppercase()));
         shouted.is_some_and(|shouted| shouted != self.root && shouted.exists())
     }
 
-    /// All objects of a kind.
+    /// Loads all objects of a kind.
     ///
     /// # Errors
-    /// A file that cannot be read.
+    /// A file cannot be read.
     pub fn load<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, FileError> {
         let folder = self.root.join(kind);
         let entries = match fs::read_dir(&folder) {
@@ -89,7 +90,7 @@ impl ObjectFiles {
         Ok(objects)
     }
 
-    /// Writes an object; what a crash leaves is the old one or the new one.
+    /// Writes an object atomically.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -97,7 +98,7 @@ impl ObjectFiles {
         self.write(kind, &[(name, object)], PUBLIC, yaml::write)
     }
 
-    /// Writes an object that nobody else may read.
+    /// Writes an object that only the file's owner can read.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -105,8 +106,8 @@ impl ObjectFiles {
         self.write(kind, &[(name, object)], SECRET, yaml::write)
     }
 
-    /// Writes several objects, for a program to read; each is the old one or the new one after a crash. They are made durable
-    /// side by side, for which a disk takes little longer than for one.
+    /// Writes several machine-read objects, each atomically. They are synced concurrently, which takes little
+    /// longer than one sync.
     ///
     /// # Errors
     /// A file cannot be written; some of the others may have been.
@@ -125,7 +126,7 @@ impl ObjectFiles {
             return Ok(());
         }
         let folder = self.root.join(kind);
-        fs::create_dir_all(&folder).map_err(failed("make", &folder))?;
+        fs::create_dir_all(&folder).map_err(failed("create", &folder))?;
         let mut drafts = Vec::with_capacity(objects.len());
         for (name, object) in objects {
             drafts.push(Draft::write(&folder, name, mode, text(object))?);
@@ -148,7 +149,7 @@ impl ObjectFiles {
         sync_folder(&folder)
     }
 
-    /// Removes an object; one that is gone is no error.
+    /// Removes an object if it exists.
     ///
     /// # Errors
     /// The file cannot be removed.
@@ -163,7 +164,7 @@ impl ObjectFiles {
     }
 }
 
-/// An object that is written beside its place.
+/// A temporary file that will be renamed to the object's path.
 struct Draft {
     file: File,
     draft: PathBuf,
@@ -194,7 +195,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
     let content = |reason: String| FileError::Content { path: path.to_owned(), reason };
     let size = fs::metadata(path).map_err(failed("read", path))?.len();
     if size > MAX_OBJECT_BYTES {
-        return Err(content(format!("{size} bytes are more than {MAX_OBJECT_BYTES}")));
+        return Err(content(format!("its size of {size} bytes exceeds the limit of {MAX_OBJECT_BYTES}")));
     }
     let text = fs::read_to_string(path).map_err(failed("read", path))?;
     yaml::read(&text).map_err(content)

@@ -1,5 +1,5 @@
-//! Data directories that Apache Kafka wrote: its topics become objects here, with their ids, settings and leader
-//! epochs. Kafka's own metadata stay as they are, so that the directories can be given back to it.
+//! Adopts data directories that Apache Kafka wrote. Topics keep their ids, configs and leader epochs. Kafka's
+//! own metadata is left untouched, so that Kafka can use the directories again.
 
 pub mod quorum;
 mod records;
@@ -20,36 +20,37 @@ use uuid::Uuid;
 
 use quorum::{Quorum, QuorumTopic};
 
-/// What is taken over.
+/// The topics to adopt.
 #[derive(Debug, Default)]
 pub struct Adoption {
     /// Topics with data in the directories.
     pub topics: Vec<AdoptedTopic>,
-    /// How far Kafka's metadata log was read; none where there is none and directories were all there was to see.
+    /// Position reached in Kafka's metadata log, or `None` if the topics were inferred from directories
+    /// alone.
     pub position: Option<String>,
 }
 
-/// A topic to take over.
+/// A topic to adopt.
 #[derive(Debug)]
 pub struct AdoptedTopic {
-    /// Its id.
+    /// Topic id.
     pub id: Uuid,
-    /// Its name.
+    /// Topic name.
     pub name: String,
-    /// Its own settings, those that are known here.
+    /// The topic config overrides that Milena supports.
     pub config: Config,
-    /// Its partitions, and the leader epoch that each is led in at least.
+    /// Minimum leader epoch, by partition.
     pub partitions: BTreeMap<i32, i32>,
 }
 
 impl Adoption {
-    /// Whether the directories still have data of a topic.
+    /// Returns whether the directories still have data of this topic.
     pub fn has(&self, id: Uuid) -> bool {
         self.topics.iter().any(|topic| topic.id == id)
     }
 
-    /// What there is to take over. `seen` is how far Kafka's metadata log was read before; `fresh`: no object was
-    /// ever made here.
+    /// Finds the topics to adopt. `seen` is the previously read position in Kafka's metadata log, and `fresh`
+    /// is whether the object store was just created.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -62,7 +63,7 @@ impl Adoption {
             match quorum::read(&log) {
                 Ok(quorum) => return OnDisk::list(dirs)?.adopt(dirs, quorum, &log, position).map(Some),
                 Err(error) => {
-                    warn!(error, "Kafka's metadata log cannot be read: settings of its topics are not known")
+                    warn!(error, "cannot read Kafka's metadata log; topic configs are unknown")
                 }
             }
         }
@@ -77,7 +78,7 @@ impl Adoption {
     }
 }
 
-/// The partitions' directories: the topic's id, and which log directory each is in.
+/// The partition directories, each with its topic id and log directory.
 struct OnDisk(BTreeMap<TopicPartition, (Option<Uuid>, Arc<LogDir>)>);
 
 impl OnDisk {
@@ -101,7 +102,7 @@ impl OnDisk {
         let me = dirs.opened().first().map(|dir| dir.node_id());
         let mut adoption = Adoption { topics: Vec::new(), position: Some(position) };
         for (id, topic) in quorum.topics {
-            // All that there is of it may be in a directory that is away.
+            // All of the topic's data may be in an unavailable log directory.
             let may_be_away = || {
                 let mut partitions = topic.partitions.values();
                 dirs.has_unavailable_dirs()
@@ -110,11 +111,11 @@ impl OnDisk {
             if here.contains(&id) || may_be_away() {
                 adoption.topics.push(self.adopt_topic(me, id, topic)?);
             } else {
-                info!(topic = topic.name, topic_id = %id, "not taken over: no replica of it is here");
+                info!(topic = topic.name, topic_id = %id, "not adopting a topic that has no local replica");
             }
         }
         adoption.topics.sort_by(|a, b| a.name.cmp(&b.name));
-        info!(topics = adoption.topics.len(), from = %log.display(), "taking over from Apache Kafka, settings included");
+        info!(topics = adoption.topics.len(), from = %log.display(), "adopting topics and their configs from Apache Kafka");
         Ok(adoption)
     }
 
@@ -126,7 +127,8 @@ impl OnDisk {
             if let Some((_, dir)) = self.0.get(&tp) {
                 epoch = epoch.max(stored_epoch(dir, &tp)?);
             } else if partition.replicas != me.as_slice() {
-                warn!(partition = %tp, replicas = ?partition.replicas, "begins empty: its records are with other brokers");
+                let replicas = partition.replicas.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+                warn!(partition = %tp, replicas, "partition starts empty because its records are on other brokers");
             }
             partitions.insert(index, epoch);
         }
@@ -134,12 +136,12 @@ impl OnDisk {
         Ok(AdoptedTopic { id, name: topic.name, config, partitions })
     }
 
-    /// Names and ids of directories are all that is known.
+    /// Adopts topics from their directory names and topic ids alone.
     fn adopt_directories(&self) -> Result<Adoption, String> {
         let mut topics: BTreeMap<&str, AdoptedTopic> = BTreeMap::new();
         for (tp, (id, dir)) in &self.0 {
             let Some(id) = *id else {
-                warn!(partition = %tp, "not taken over: partition.metadata does not tell its topic's id");
+                warn!(partition = %tp, "not adopting a partition whose partition.metadata has no topic id");
                 continue;
             };
             let topic = topics.entry(tp.topic()).or_insert_with(|| AdoptedTopic {
@@ -151,13 +153,13 @@ impl OnDisk {
             if topic.id == id {
                 topic.partitions.insert(tp.partition(), stored_epoch(dir, tp)?);
             } else {
-                warn!(partition = %tp, topic_id = %id, "not taken over: another partition of that name has topic id {}", topic.id);
+                warn!(partition = %tp, topic_id = %id, "not adopting a partition, because another partition of the topic has topic id {}", topic.id);
             }
         }
         warn!(
             topics = topics.len(),
-            "taking over the topics whose directories are there, with default settings: there is no log of Kafka's \
-             metadata (__cluster_metadata-0) that would tell them"
+            "adopting topics from their directories with default configs, because there is no Kafka \
+             metadata log (__cluster_metadata-0)"
         );
         Ok(Adoption { topics: topics.into_values().collect(), position: None })
     }
@@ -167,12 +169,12 @@ fn stored_epoch(dir: &LogDir, tp: &TopicPartition) -> Result<i32, String> {
     Ok(dir.stored_leader_epoch(tp).map_err(|error| error.to_string())?.unwrap_or(0))
 }
 
-/// Those settings that this version has; the others are told.
+/// Returns the config keys that this version supports, and logs the others.
 fn known_settings(topic: &str, config: BTreeMap<String, String>) -> Config {
     let check = |(name, value): &(String, String)| match settings::check_topic(name, value) {
         Ok(()) => true,
         Err(error) => {
-            warn!(topic, setting = name, value, %error, "a setting is not taken over");
+            warn!(topic, setting = name, value, %error, "skipping an unsupported topic config");
             false
         }
     };

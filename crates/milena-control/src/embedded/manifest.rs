@@ -1,4 +1,5 @@
-//! YAML files as `kubectl apply` takes them. What is wrong is said with file, line, field and what is allowed.
+//! Parses and validates the YAML files that `kubectl apply` accepts. Errors name the file, line, field and
+//! allowed values.
 
 mod documents;
 mod kubectl;
@@ -32,10 +33,10 @@ use super::{
 /// Largest file that is read, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// An object of a file.
+/// An object in a manifest file.
 #[derive(Clone, Debug)]
 pub enum Manifest {
-    /// Settings for all brokers.
+    /// The cluster's config.
     Cluster(Box<KafkaCluster>),
     /// A topic.
     Topic(Box<KafkaTopic>),
@@ -43,21 +44,21 @@ pub enum Manifest {
     User(Box<KafkaUser>),
     /// Another cluster to follow.
     Mirror(Box<KafkaMirror>),
-    /// A schema to register; the registry keeps it, and no file does.
+    /// A schema to register. It is stored in the registry, not in a file.
     Schema(Box<KafkaSchema>),
-    /// What others refer to; it is not kept. All of it is in `data`.
+    /// A Secret that other objects refer to. It is not stored, and `stringData` is merged into `data`.
     Secret(Box<Secret>),
 }
 
-/// What is wrong, and where.
+/// An error in a manifest, with its location.
 #[derive(Debug, thiserror::Error)]
 #[error("{}:{line}: {field}{message}", file.display())]
 pub struct ManifestError {
     /// The file.
     pub file: PathBuf,
-    /// Line, from 1.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// Field with `: ` behind it, or nothing where it is no single field.
+    /// Field path followed by `: `, or empty if the error concerns no single field.
     pub field: String,
     /// What is wrong, and what is allowed.
     pub message: String,
@@ -66,14 +67,14 @@ pub struct ManifestError {
 /// Reads the objects of a file.
 ///
 /// # Errors
-/// The first thing that is wrong; nothing of the file is to be applied then.
+/// The first error in the file. None of the file may be applied then.
 pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
     let refuse =
         |message: String| ManifestError { file: file.to_owned(), line: 1, field: String::new(), message };
     let size = fs::metadata(file).map_err(|error| refuse(format!("cannot be read: {error}")))?.len();
     let limit = MAX_FILE_BYTES.min(u64::try_from(milena_yaml::memory_limit()).unwrap_or(u64::MAX));
     if size > limit {
-        return Err(refuse(format!("{size} bytes are more than the {limit} that are read")));
+        return Err(refuse(format!("the file has {size} bytes, which exceeds the limit of {limit}")));
     }
     let bytes = fs::read(file).map_err(|error| refuse(format!("cannot be read: {error}")))?;
     let text =
@@ -95,7 +96,7 @@ impl Document<'_> {
     ) -> Result<Vec<Manifest>, ManifestError> {
         let unreadable = |error: serde_yaml::Error| {
             let noticed = error.location().map_or(1, |location| location.line());
-            // What is wrong with the end of a line is noticed in the next one.
+            // The parser reports an error at the end of a line on the following line.
             let mut near = self.text.lines().enumerate().take(noticed).skip(noticed.saturating_sub(2));
             let (line, message) = near
                 .find_map(|(before, line)| Some((before + 1, format!("{}: {error}", no_yaml(line)?))))
@@ -107,7 +108,7 @@ impl Document<'_> {
         if value.is_null() {
             return Ok(Vec::new());
         }
-        // As `kubectl get -o yaml` writes several, and the API server itself.
+        // `kubectl get -o yaml` and the API server return several objects as a list.
         let is_list = value.get("kind").and_then(Value::as_str).is_some_and(|kind| kind.ends_with("List"));
         match value.get("items").and_then(Value::as_array).filter(|_| is_list) {
             Some(items) => {
@@ -125,14 +126,14 @@ impl Document<'_> {
         }
         let expected = format!("{GROUP}/{VERSION}");
         if text("apiVersion") != expected {
-            let message = format!("'{}' is not taken here; allowed: {expected}", text("apiVersion"));
+            let message = format!("'{}' is not supported; allowed: {expected}", text("apiVersion"));
             return Err(self.wrong(file, &["apiVersion"], &message));
         }
         let manifest = match text("kind") {
             "KafkaCluster" => {
                 let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
-                // Pools differ in machines and volumes, which one process has none of.
+                // Pools differ only in nodes and volumes, which standalone mode does not have.
                 for pool in std::mem::take(&mut cluster.spec.pools) {
                     cluster.spec.brokers = cluster.spec.brokers.saturating_add(pool.brokers);
                 }
@@ -165,7 +166,7 @@ impl Document<'_> {
             }
             other => {
                 let message = format!(
-                    "'{other}' is not taken here; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, KafkaSchema, Secret"
+                    "'{other}' is not supported; allowed: KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, KafkaSchema, Secret"
                 );
                 return Err(self.wrong(file, &["kind"], &message));
             }
@@ -179,12 +180,12 @@ impl Document<'_> {
             let field: Vec<&str> = field.iter().map(String::as_str).collect();
             let is_text = message.ends_with("expected a string");
             let hint = if is_text {
-                "; what looks like a number, or like yes or no, is a text in quotes"
+                "; put strings that look like numbers or booleans in quotes"
             } else {
                 ""
             };
             let message = match value.get("kind").and_then(Value::as_str) {
-                // What stands there may be a password.
+                // The value may be a password.
                 Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
                 _ => message,
             };
@@ -192,7 +193,8 @@ impl Document<'_> {
         })
     }
 
-    /// A typing error must not have its field left out in silence: a rule that is for one address would be for all.
+    /// Rejects unknown fields. Ignoring a misspelled one could, for example, widen an ACL from one host to
+    /// all.
     fn no_unknown_fields<T: Serialize + DeserializeOwned>(
         &self,
         file: &Path,
@@ -233,7 +235,7 @@ impl Document<'_> {
         for (id, config) in &cluster.spec.config_by_broker {
             let field = ["spec", "configByBroker", id];
             if id.parse::<u16>().is_err() {
-                return Err(self.wrong(file, &field, "no broker id; allowed: 0, 1, 2, …"));
+                return Err(self.wrong(file, &field, "invalid broker id; allowed: 0, 1, 2, …"));
             }
             self.check_config(file, &field, config, of_one)?;
         }
@@ -278,7 +280,7 @@ impl Document<'_> {
     fn check_user(&self, file: &Path, user: &KafkaUser) -> Result<(), ManifestError> {
         self.check_name(file, user.metadata.name.as_deref())?;
         if user.spec.user_name.as_ref().is_some_and(|name| name.is_empty() || name.starts_with("User:")) {
-            let message = "allowed: Kafka's name of the user alone, without User: before it";
+            let message = "allowed: Kafka's name of the user, without the User: prefix";
             return Err(self.wrong(file, &["spec", "userName"], message));
         }
         self.check_quotas(file, &["spec", "quotas"], user.spec.quotas.as_ref())?;
@@ -294,7 +296,7 @@ impl Document<'_> {
     fn check_mirror(&self, file: &Path, mirror: &KafkaMirror) -> Result<(), ManifestError> {
         self.check_name(file, mirror.metadata.name.as_deref())?;
         if let Some(rate) = mirror.spec.bytes_per_second.filter(|rate| *rate < 1) {
-            let message = format!("{rate} is out of range; allowed: 1 and more, or leave it out");
+            let message = format!("{rate} is out of range; allowed: 1 or more, or omit the field");
             return Err(self.wrong(file, &["spec", "bytesPerSecond"], &message));
         }
         Ok(())
@@ -304,9 +306,9 @@ impl Document<'_> {
         self.check_name(file, schema.metadata.name.as_deref())?;
         let (field, message) = match (&schema.spec.topic, &schema.spec.subject, schema.spec.part) {
             (Some(_), Some(_), _) => {
-                ("subject", "spec.topic gives the subject already; leave one of them out".to_owned())
+                ("subject", "spec.topic already determines the subject; remove one of the two".to_owned())
             }
-            (None, _, Some(_)) => ("part", "it needs spec.topic".to_owned()),
+            (None, _, Some(_)) => ("part", "requires spec.topic".to_owned()),
             (Some(topic), None, _) => match names::check_topic_name(topic) {
                 Ok(()) => return Ok(()),
                 Err(error) => ("topic", error.to_string()),
@@ -336,17 +338,17 @@ impl Document<'_> {
             return Ok(());
         };
         for (name, value) in &quotas {
-            // Of bytes at least one: with none nobody would get anywhere.
+            // A byte rate of 0 would block clients entirely.
             let least = if value.is_f64() { 0.0 } else { 1.0 };
             if value.as_f64().is_none_or(|value| value < least) {
-                let message = format!("{value} is out of range; allowed: {least} and more");
+                let message = format!("{value} is out of range; allowed: {least} or more");
                 return Err(self.wrong(file, &[field, &[name]].concat(), &message));
             }
         }
         Ok(())
     }
 
-    /// A Secret with what is in its `stringData` among its `data`, as the API server makes it.
+    /// Parses a Secret and merges `stringData` into `data`, as the API server does.
     fn secret(&self, file: &Path, value: &Value) -> Result<Secret, ManifestError> {
         let mut secret: Secret = self.object(file, value)?;
         self.check_name(file, secret.metadata.name.as_deref())?;
@@ -366,8 +368,8 @@ impl Document<'_> {
             return Ok(());
         }
         let message = format!(
-            "'{name}' is no name of an object in Kubernetes; allowed: lower-case letters, digits, '-' and '.'. A \
-             topic's own name goes into spec.topicName"
+            "'{name}' is not a valid Kubernetes object name; allowed: lower-case letters, digits, '-' and '.'. A \
+             topic with another name needs spec.topicName"
         );
         Err(self.wrong(file, &["metadata", "name"], &message))
     }
@@ -397,20 +399,20 @@ impl Document<'_> {
     }
 }
 
-/// The first release passed over what does not exist within these fields: files that it took are taken.
+/// Fields in which the first release ignored unknown keys. Files that it accepted must remain valid.
 const OF_FIRST_RELEASE: [&str; 3] = ["storage", "resources", "pod"];
 
-/// What people do not see, or do not take for a mistake, in a line that is no YAML.
+/// Explains an invisible or easily overlooked mistake in a line that is not valid YAML.
 fn no_yaml(line: &str) -> Option<&'static str> {
     const UNSEEN: &[(&str, &str)] = &[
-        ("\t", "there is a tabulator where YAML has spaces"),
-        ("\u{a0}", "there is a no-break space where YAML has a plain one"),
-        ("```", "``` is Markdown, and no YAML"),
+        ("\t", "there is a tab where YAML requires spaces"),
+        ("\u{a0}", "there is a no-break space where YAML requires a regular space"),
+        ("```", "``` is Markdown, not YAML"),
     ];
     UNSEEN.iter().find(|(text, _)| line.contains(text)).map(|(_, what)| *what)
 }
 
-/// The fields of a spec, for messages.
+/// Returns the spec fields of a kind, for error messages.
 fn known_fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "KafkaTopic" => &["cluster", "topicName", "partitions", "replicas", "config"],

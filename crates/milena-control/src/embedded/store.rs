@@ -1,4 +1,5 @@
-//! The objects, the decisions on them, and the picture that follows.
+//! The state of the standalone control plane: the stored objects, the controller, and the resulting metadata
+//! image.
 
 mod adopt;
 mod mirrors;
@@ -38,57 +39,57 @@ use crate::{
     cluster::{BrokerInfo, ClusterImage, Entity, Settings},
 };
 
-/// Folders, by the plural of the kind.
+/// Directory names, which are the plural of the kind.
 const CLUSTERS: &str = "kafkaclusters";
 const TOPICS: &str = "kafkatopics";
 const PARTITIONS: &str = "kafkapartitions";
 const BROKERS: &str = "brokers";
 const KAFKA: &str = "kafka";
 const SETTINGS: &str = "settings";
-/// The one object of that folder.
+/// Name of the only object in the `settings` directory.
 const OF_BROKERS: &str = "brokers";
-/// Annotation of topics that were taken over from Apache Kafka.
+/// Annotation on topics that were adopted from Apache Kafka.
 const ADOPTED: &str = "milena.dev/adopted-from";
 /// Name of the KafkaCluster until a user applies one.
 const OWN_CLUSTER: &str = "milena";
-/// Rounds of decisions until nothing is left to decide; two are what it takes.
+/// Maximum number of controller rounds per run. Two are normally enough.
 const MAX_ROUNDS: usize = 16;
 
-/// What a Lease is in Kubernetes: how often a broker was started.
+/// A broker's epoch, which its Lease holds in Kubernetes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct BrokerRecord {
     broker: i32,
     epoch: i64,
 }
 
-/// How far the log of Kafka's metadata was read, in a directory that is shared with it.
+/// The position reached in Kafka's metadata log, for a data directory that is shared with Kafka.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct KafkaRecord {
     position: String,
 }
 
-/// Everything that the embedded cluster knows.
+/// The state of a standalone cluster.
 pub struct Store {
     files: ObjectFiles,
     cluster: KafkaCluster,
     topics: BTreeMap<String, Arc<KafkaTopic>>,
     epochs: BTreeMap<i32, i64>,
-    /// Brokers of this process, as they are.
+    /// Current state of the brokers in this process.
     brokers: BTreeMap<i32, (BrokerInfo, Broker)>,
-    /// The ids of all brokers, or of the first: 0, or what its data directory says.
+    /// Ids of all brokers, or only of the first, which is 0 unless its data directory says otherwise.
     broker_ids: BTreeSet<i32>,
-    /// Whether this process has made the KafkaCluster.
+    /// Whether this process created the KafkaCluster.
     fresh: bool,
     kafka_position: Option<String>,
-    /// What all brokers are started with.
+    /// Startup config of all brokers.
     started: Config,
-    /// What clients have set since, which goes before that, and all settings of groups. It has an object of its own, for
-    /// applying a KafkaCluster anew is no reason to lose it.
+    /// Dynamic broker config, which overrides the startup config, and all group configs. It is stored
+    /// separately, so that applying a KafkaCluster does not discard it.
     settings: Settings,
-    /// Quotas that belong to no single user, as clients have set them since, too.
+    /// Quotas that belong to no single user, including changes by clients.
     quotas: SharedQuotas,
     users: BTreeMap<String, KafkaUser>,
-    /// What passwords are checked against, by Kafka's name of the user.
+    /// SCRAM credentials, by Kafka user name.
     credentials: BTreeMap<String, UserCredentials>,
     mirrors: mirrors::StoredMirrors,
     /// Permanent deletions that are not recorded yet. In Kubernetes, brokers list them in their Leases.
@@ -143,32 +144,32 @@ impl Store {
         Ok(store)
     }
 
-    /// The picture for the brokers.
+    /// Returns the current metadata image.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
     }
 
-    /// The KafkaCluster.
+    /// Returns the KafkaCluster.
     pub fn cluster(&self) -> &KafkaCluster {
         &self.cluster
     }
 
-    /// Whether a user has applied a KafkaCluster.
+    /// Returns whether a user has applied a KafkaCluster.
     pub fn is_applied(&self) -> bool {
         self.cluster.metadata.name.as_deref() != Some(OWN_CLUSTER)
     }
 
-    /// Number of topics.
+    /// Returns the number of topics.
     pub fn topics(&self) -> usize {
         self.topics.len()
     }
 
-    /// The KafkaTopic of an object's name.
+    /// Returns the KafkaTopic with this object name.
     pub fn topic(&self, object: &str) -> Option<&Arc<KafkaTopic>> {
         self.topics.get(object)
     }
 
-    /// Another KafkaCluster in the place of this one; the uid, which is the cluster's id, stays.
+    /// Replaces the KafkaCluster's spec. The uid, which is the cluster id, is kept.
     pub fn put_cluster(&mut self, spec: KafkaClusterSpec) -> Result<(), FileError> {
         let mut cluster = self.cluster.clone();
         cluster.spec = spec;
@@ -178,7 +179,7 @@ impl Store {
         Ok(())
     }
 
-    /// The name that a user gives the cluster. Objects of partitions carry it, so it is given once.
+    /// Names the cluster. This is possible only once, because KafkaPartitions names include it.
     pub fn rename_cluster(&mut self, name: &str) -> Result<(), Refusal> {
         let old = self.cluster.metadata.name.clone().unwrap_or_default();
         if old == name {
@@ -186,7 +187,7 @@ impl Store {
         }
         if old != OWN_CLUSTER || !self.topics.is_empty() {
             let message =
-                format!("the data directory belongs to KafkaCluster '{old}'; '{name}' needs another one");
+                format!("the data directory belongs to KafkaCluster '{old}'; '{name}' needs a different data directory");
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
         self.cluster.metadata.name = Some(name.to_owned());
@@ -197,7 +198,7 @@ impl Store {
         Ok(())
     }
 
-    /// How many brokers there are to be, and the settings that they are all started with.
+    /// Sets the desired number of brokers and their startup config.
     pub fn set_brokers(&mut self, brokers: i32, config: Config) -> Result<(), FileError> {
         let spec = KafkaClusterSpec { brokers, ..self.cluster.spec.clone() };
         if spec != self.cluster.spec {
@@ -208,7 +209,7 @@ impl Store {
         Ok(())
     }
 
-    /// Sets and resets settings of one broker or group, or of all brokers.
+    /// Sets and resets config keys of one broker, one group, or all brokers.
     pub fn alter_settings(&mut self, entity: Entity<'_>, changes: &ConfigChanges) -> Result<(), FileError> {
         let mut settings = self.settings.clone();
         settings.change(entity, changes);
@@ -220,34 +221,35 @@ impl Store {
         Ok(())
     }
 
-    /// The ids of the brokers, or the one that they are numbered from.
+    /// Sets the broker ids, or the single id from which they are numbered.
     pub fn set_broker_ids(&mut self, ids: &[i32]) {
         self.broker_ids = ids.iter().copied().collect();
     }
 
-    /// The broker epoch of the last start, if there was one.
+    /// Returns the broker epoch of the last start, if any.
     pub fn last_epoch(&self, broker: i32) -> Option<i64> {
         self.epochs.get(&broker).copied()
     }
 
-    /// Counts a start of a broker. With a full disk it serves what it has, in the leader epochs that it had.
+    /// Increments a broker's epoch. If the disk is full, the broker still serves its data in its previous
+    /// leader epochs.
     pub fn next_epoch(&mut self, broker: i32) -> i64 {
         let epoch = self.epochs.get(&broker).copied().unwrap_or(0).saturating_add(1);
         if let Err(error) = self.files.put(BROKERS, &broker.to_string(), &BrokerRecord { broker, epoch }) {
-            warn!(broker, %error, "this start is not counted");
+            warn!(broker, %error, "cannot store the new broker epoch");
         }
         self.epochs.insert(broker, epoch);
         epoch
     }
 
-    /// A broker as it is.
+    /// Adds or updates a broker.
     pub fn set_broker(&mut self, id: i32, info: BrokerInfo, broker: Broker) {
         self.brokers.insert(id, (info.clone(), broker.clone()));
         self.assembler.set_broker(id, info);
         self.controller.apply_broker(id, Some(Broker { deleted_for_good: self.purged.clone(), ..broker }));
     }
 
-    /// A broker that runs is to be rid of what it leads, or does not run any more.
+    /// Updates whether a broker is alive and draining its leadership.
     pub fn change_broker(&mut self, id: i32, liveness: Liveness, draining: bool) {
         if let Some((info, broker)) = self.brokers.get(&id).cloned() {
             let info = BrokerInfo { alive: liveness == Liveness::Alive, ..info };
@@ -255,7 +257,7 @@ impl Store {
         }
     }
 
-    /// The partitions that a broker cannot serve.
+    /// Sets the partitions that a broker cannot serve.
     pub fn set_offline(&mut self, id: i32, offline: BTreeSet<PartitionKey>) {
         if let Some((info, broker)) = self.brokers.get(&id).cloned() {
             let offline = Offline::These(offline);
@@ -264,17 +266,17 @@ impl Store {
         }
     }
 
-    /// Whether no object was ever made here.
+    /// Returns whether this process created the store.
     pub fn is_fresh(&self) -> bool {
         self.fresh
     }
 
-    /// How far the log of Kafka's metadata was read before.
+    /// Returns the previously read position in Kafka's metadata log.
     pub fn kafka_position(&self) -> Option<&str> {
         self.kafka_position.as_deref()
     }
 
-    /// Makes every decision that is due, and writes what follows from it.
+    /// Runs the controller until it has nothing left to do, and stores its decisions.
     pub fn decide(&mut self) -> Result<(), FileError> {
         for _ in 0..MAX_ROUNDS {
             self.vouch();
@@ -286,23 +288,23 @@ impl Store {
             }
             self.carry_out(plan)?;
         }
-        warn!("decisions did not come to an end in {MAX_ROUNDS} rounds; going on at the next change");
+        warn!("the controller did not converge in {MAX_ROUNDS} rounds; continuing at the next change");
         Ok(())
     }
 
-    /// Which brokers run in this process is known at first hand.
+    /// Confirms to the controller which brokers are alive, which is certain because they run in this process.
     fn vouch(&mut self) {
         let runs = self.brokers.iter().filter(|(_, (_, broker))| broker.liveness == Liveness::Alive);
         let word = runs.map(|(id, (_, broker))| (*id, broker.generation)).collect();
         self.controller.confirm_alive(word);
     }
 
-    /// Makes leaders' changes; each is made on the state that it names, or not at all (rule 1).
+    /// Applies leaders' ISR changes, each as a compare-and-swap (rule 1).
     pub fn change_isr(&mut self, changes: &[IsrChange]) -> Vec<Outcome> {
         let states = changes.iter().map(|change| (change.key, &change.change.old, &change.change.new));
         let (writes, done) = self.controller.swap(states);
         if let Err(error) = self.write_partitions(writes) {
-            warn!(%error, "in-sync replicas cannot be changed");
+            warn!(%error, "cannot store ISR changes");
             return vec![Outcome::Unknown; changes.len()];
         }
         done.into_iter().map(|done| if done { Outcome::Succeeded } else { Outcome::Conflict }).collect()
@@ -314,22 +316,22 @@ impl Store {
         self.write_partitions(writes)
     }
 
-    /// Decides on elections and moves.
+    /// Returns the controller.
     pub fn controller(&mut self) -> &mut Controller {
         &mut self.controller
     }
 
-    /// When something is to be decided although nothing changed.
+    /// Returns the controller's next deadline.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         self.controller.next_deadline()
     }
 
-    /// Elections that a client asks for; they are held by [`Store::decide`].
+    /// Queues a client's election requests for [`Store::decide`].
     pub fn ask_elections(&mut self, topic: Uuid, wishes: Vec<Wish>) {
         self.controller.ask_elections(topic, wishes);
     }
 
-    /// Writes KafkaPartitions objects, and shows those that are written.
+    /// Writes KafkaPartitions objects and applies them to the image and the controller.
     fn write_partitions(&mut self, writes: Vec<ChunkWrite>) -> Result<(), FileError> {
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
         let object = |write: &ChunkWrite| {
@@ -384,7 +386,8 @@ impl Store {
         Ok(())
     }
 
-    /// Remembers which brokers have had their share of partitions: others join after a start with more of them.
+    /// Stores which brokers have received their share of partitions, so that brokers added at a later start
+    /// get theirs.
     fn keep_settled(&mut self) {
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
@@ -398,11 +401,11 @@ impl Store {
                 self.cluster = cluster;
                 self.controller.settle(settled);
             }
-            Err(error) => warn!(%error, "it is not remembered which brokers have their share of partitions"),
+            Err(error) => warn!(%error, "cannot store which brokers have their share of partitions"),
         }
     }
 
-    /// Takes the annotation of a request that is carried out from its KafkaTopic.
+    /// Removes the annotation of a completed request from its KafkaTopic.
     fn take_out(&mut self, answer: &HandledAnnotation) -> Result<(), FileError> {
         let Some(object) = self.topics.get(&answer.topic) else { return Ok(()) };
         let mut object = object.as_ref().clone();
@@ -415,7 +418,8 @@ impl Store {
     }
 
     fn show_cluster(&mut self) {
-        // `min.insync.replicas` stays 1: on a laptop people stop two of three brokers, and go on writing.
+        // `min.insync.replicas` stays 1, because in standalone mode users stop two of three brokers and
+        // expect to keep writing.
         let mut usual = usual(self.cluster.spec.brokers);
         usual.retain(|name, _| name == "default.replication.factor");
         self.assembler.set_settings(Settings { usual: usual.clone(), ..self.settings.clone() });
@@ -426,7 +430,7 @@ impl Store {
         config.extend(self.settings.all.clone());
         let mut others = self.broker_ids.clone();
         let first_broker = others.pop_first().unwrap_or(0);
-        // Objects and logs lie in one directory: there is no older copy of the one beside the other.
+        // Objects and logs share a directory, so one cannot be restored to an older state than the other.
         let mut cluster = Cluster {
             deleted_kept: kept_for(&config),
             config,
@@ -437,14 +441,14 @@ impl Store {
             ..Cluster::from(&self.cluster)
         };
         if !others.is_empty() {
-            // Ids need not be in a row, as those of a pool need not.
+            // Ids may have gaps, like those of a pool.
             (cluster.brokers, cluster.pooled) = (1, others);
         }
         self.controller.apply_cluster(Some(cluster));
     }
 }
 
-/// The KafkaCluster of a process to which none was applied.
+/// Creates the default KafkaCluster, which is used until a user applies one.
 fn own_cluster(files: &ObjectFiles, id: Uuid) -> Result<KafkaCluster, FileError> {
     let storage = Storage {
         size: Quantity("1Gi".to_owned()),

@@ -10,12 +10,12 @@ use crate::{
     quotas::{self, Quota, Whose},
 };
 
-/// A cluster of two brokers.
+/// Opens a cluster of two brokers.
 fn open(dir: &std::path::Path) -> Embedded {
     open_of(dir, 2)
 }
 
-/// A cluster of as many brokers, of which the first two are there.
+/// Opens a cluster that wants `brokers` brokers, of which the first two have registered.
 fn open_of(dir: &std::path::Path, brokers: i32) -> Embedded {
     let embedded = Embedded::open(ObjectFiles::open(dir.to_owned()).unwrap(), Uuid::max()).unwrap();
     embedded.set_brokers(brokers, Config::new()).unwrap();
@@ -158,7 +158,7 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
     apply(&embedded, &both);
     embedded.alter_group("c d", change(Some("48000"))).await.unwrap();
     embedded.alter_group("a", change(None)).await.unwrap();
-    // The same once more, as at each start, takes nothing back that clients did.
+    // Applying the same manifest again, as every start does, keeps the clients' changes.
     apply(&embedded, &both);
     assert_eq!(shown(&embedded), expected(&[("b", "47000"), ("c d", "48000")]));
     apply(&embedded, &[("a", "49000")]);
@@ -166,7 +166,7 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
     assert_eq!(shown(&open(dir.path())), expected(&[("a", "49000"), ("c d", "48000")]));
 }
 
-/// What the first topics of a cluster wait for is looked at when their wait is over, not at the next look by chance.
+/// A deadline that appears during the wait must end the wait on time, not at the next periodic check.
 #[tokio::test(start_paused = true)]
 async fn a_deadline_that_comes_up_later_is_kept() {
     let dir = tempfile::tempdir().unwrap();
@@ -179,7 +179,8 @@ async fn a_deadline_that_comes_up_later_is_kept() {
     };
     tokio::join!(embedded.until_due(), create);
     let waited = begun.elapsed().as_secs();
-    // It lasts 20 s, of which some may be over when this clock begins to wait; the next look by chance is after a minute.
+    // The deadline is 20 s, part of which may pass before the paused clock starts. The periodic check takes a
+    // minute.
     assert!((2..=22).contains(&waited), "{waited} s");
 }
 
@@ -204,7 +205,7 @@ fn applying_twice_changes_nothing() {
     assert!(error.contains("cannot shrink from 2 to 1"), "{error}");
     std::fs::write(&file, text.replace("partitions: 2", "partitions: 3")).unwrap();
     assert_eq!(embedded.apply(&manifest::read(&file).unwrap()).unwrap(), ["kafkatopic/sample configured"]);
-    // As an application's namespace names the cluster.
+    // The cluster may be named with a namespace, as from an application's namespace.
     let of = |cluster: &str| {
         std::fs::write(&file, text.replace("demo, partitions: 2", &format!("{cluster}, partitions: 3")))
             .unwrap();
@@ -261,7 +262,7 @@ fn a_directory_that_another_program_wrote_is_taken_over() {
         let states: Vec<_> = sample.partitions.iter().flatten().collect();
         assert!(states.iter().all(|state| state.leader == Some(7)), "{states:?}");
         let epochs: Vec<i32> = states.iter().map(|state| state.leader_epoch).collect();
-        assert_eq!(epochs, [4, 5], "in the same life, leader epochs stay");
+        assert_eq!(epochs, [4, 5], "in the same broker epoch, leader epochs stay");
         assert_eq!(shown.topic("__consumer_offsets").unwrap().config["cleanup.policy"].as_str(), "compact");
     }
 }
@@ -278,7 +279,7 @@ fn yaml_files(dir: &std::path::Path, found: &mut Vec<(std::path::PathBuf, Vec<u8
     found.sort();
 }
 
-/// Objects that are nearly right: they are used, or the file is refused by name.
+/// A slightly corrupted object is either used or rejected with its file name.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_are_nearly_right_are_used_or_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
@@ -371,7 +372,7 @@ async fn what_clients_say_of_users_is_in_objects_and_stays() {
     let secret = std::fs::metadata(dir.path().join("credentials/all.yaml")).unwrap();
     assert_eq!(std::os::unix::fs::PermissionsExt::mode(&secret.permissions()) & 0o777, 0o600);
 
-    // An object that says nothing any more goes.
+    // An empty KafkaUser is deleted.
     for operation in [AclOperation::Read, AclOperation::Write, AclOperation::Alter] {
         embedded.alter_acls("Alice", deny("Alice", operation)).await.unwrap();
     }
@@ -411,18 +412,18 @@ async fn users_are_applied_and_keep_what_their_file_leaves_out() {
     };
     assert_eq!(apply(&with_password("first")).unwrap(), ["kafkauser/alice configured"]);
     assert!(apply(&with_password("first")).unwrap().is_empty());
-    assert!(apply(&with_password("\"first\\n\"")).unwrap().is_empty(), "an editor leaves the end of a line");
+    assert!(apply(&with_password("\"first\\n\"")).unwrap().is_empty(), "a trailing newline is ignored");
     assert_eq!(apply(&with_password("second")).unwrap(), ["kafkauser/alice configured"]);
     let known = image(&embedded).users.credentials["alice"].clone();
     let is = |password| scram::is_password(Some(&known), "alice", password, &scram::Decoys::new(&[]));
     assert!(is("second") && !is("first"));
     let wrong = [
-        (user("authentication: {type: scram-sha-512}"), "without Kubernetes nobody makes one"),
+        (user("authentication: {type: scram-sha-512}"), "standalone mode does not generate passwords"),
         (user("userName: bob"), "cannot change from 'alice' to 'bob'"),
         (user("authorization: {acls: [{resource: {type: topic}, operations: [Read]}]}"), "has no name"),
         (
             user("authorization: {acls: [{resource: {type: cluster}, operations: [Read], host: here}]}"),
-            "no address",
+            "not a valid address",
         ),
         (user("acls: []"), "there is no such field"),
     ];

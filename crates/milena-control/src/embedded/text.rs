@@ -1,19 +1,19 @@
-//! Text as people's editors and shells save it: UTF-8, or UTF-16 as on Windows.
+//! Decodes text files in UTF-8, or in UTF-16 as Windows tools write it.
 
-/// What keeps a file from being text, and in which line, from 1.
+/// An encoding error.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NotText {
-    /// The line.
+    /// Line number, starting at 1.
     pub line: usize,
     /// What is wrong, and what to do.
     pub message: String,
 }
 
-/// A file's text, without its byte order mark. Where UTF-16 has none its first character tells the order: YAML begins with
-/// one of ASCII.
+/// Decodes a file and strips its byte order mark. UTF-16 without one is detected from the first character,
+/// which is ASCII in YAML.
 ///
 /// # Errors
-/// The first place that is no text.
+/// The file contains an invalid byte sequence.
 pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     match bytes.as_slice() {
         [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
@@ -45,7 +45,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
 }
 
 fn not_text(lines_before: usize, encoding: &str) -> NotText {
-    let message = format!("there is something that is no {encoding}; save the file as UTF-8");
+    let message = format!("the text is not valid {encoding}; save the file as UTF-8");
     NotText { line: lines_before + 1, message }
 }
 
@@ -53,7 +53,7 @@ fn not_text(lines_before: usize, encoding: &str) -> NotText {
 mod tests {
     use super::*;
 
-    /// A line with characters of one, two and four bytes, and the line behind it.
+    /// Two lines, the first with characters of 1, 2 and 4 bytes.
     const TEXT: &str = "# für 🦀\nkind: KafkaTopic\n";
 
     fn utf16(order: fn(u16) -> [u8; 2], mark: bool) -> Vec<u8> {

@@ -1,10 +1,10 @@
-//! Objects as YAML, by way of JSON, which is how they reach an API server too: what reads and writes each kind from and
-//! to JSON is in the program anyhow, and the same for YAML would make it half a megabyte larger.
+//! Converts objects from and to YAML by way of JSON, as kubectl does. The JSON code for each kind is in the
+//! binary anyway, and YAML code for each would add half a megabyte.
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-/// An object as YAML.
+/// Serializes an object as YAML.
 ///
 /// # Errors
 /// It cannot be written as JSON.
@@ -13,8 +13,8 @@ pub fn write(object: &impl Serialize) -> Result<String, String> {
     serde_yaml::to_string(&value).map_err(|error| error.to_string())
 }
 
-/// An object as JSON, which is YAML, too, and is read in a tenth of the time: for what is not written by hand and there may
-/// be megabytes of.
+/// Serializes an object as JSON, which is valid YAML and parses ten times faster. Meant for large objects
+/// that nobody edits by hand.
 ///
 /// # Errors
 /// It cannot be written as JSON.
@@ -22,12 +22,12 @@ pub fn write_fast(object: &impl Serialize) -> Result<String, String> {
     serde_json::to_string_pretty(object).map_err(|error| error.to_string())
 }
 
-/// An object from YAML.
+/// Deserializes an object from YAML.
 ///
 /// # Errors
-/// What does not fit, without what stands there: there are objects that nobody else may read.
+/// The text is invalid. The message omits the offending value, which may be secret.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    // What is no JSON may still be YAML that begins like it.
+    // Text that fails as JSON may still be a YAML flow mapping.
     if text.starts_with('{')
         && let Ok(object) = serde_json::from_str(text)
     {
@@ -38,25 +38,25 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     object(&value).map_err(|message| without_value(&message))
 }
 
-/// What was expected somewhere, without what stands there.
+/// Removes the offending value from a serde error message.
 pub fn without_value(message: &str) -> String {
     let expected = message.rsplit_once(", expected ");
     expected.map_or_else(|| message.to_owned(), |(_, expected)| format!("expected {expected}"))
 }
 
-/// An object from what YAML was read as.
+/// Deserializes an object from parsed YAML.
 ///
 /// # Errors
-/// What does not fit.
+/// The value does not match the type.
 pub fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
     serde_json::from_str(&value.to_string()).map_err(|error| {
         let message = error.to_string();
-        // Its place in the JSON does not help.
+        // The position in the intermediate JSON would be misleading.
         message.rsplit_once(" at line ").map_or(message.clone(), |(what, _)| what.to_owned())
     })
 }
 
-/// The field that keeps [`object`] from reading an object: the one without which it would say something else.
+/// Finds the field that makes [`object`] fail with `message`, by removing fields until the error changes.
 pub fn obstacle<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String> {
     let mut path: Vec<String> = Vec::new();
     loop {
@@ -76,8 +76,8 @@ pub fn obstacle<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String
     }
 }
 
-/// The first field below `path` that was given and not kept, for there is no such one: most likely a typing error. An object leaves
-/// out what it was given, too, where that is its default.
+/// Returns the first unknown field below `path`, which is probably a typo. Being absent from `kept` is not
+/// enough, because serialization also omits default values.
 pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> Option<Vec<String>> {
     let below = |key: &str| format!("{path}/{}", escaped(key));
     match given.pointer(path)? {
@@ -95,7 +95,7 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
     }
 }
 
-/// Whether an object is read whatever is at a place of it: nobody looks there.
+/// Returns whether the object parses with any value at `place`, which means that the field is ignored.
 fn takes_anything<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     [Value::Bool(true), Value::from("?"), Value::Array(Vec::new())].into_iter().all(|other| {
         let mut changed = value.clone();
@@ -106,7 +106,7 @@ fn takes_anything<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     })
 }
 
-/// A key as RFC 6901 has it in a pointer.
+/// Escapes a key for a JSON pointer (RFC 6901).
 fn escaped(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }

@@ -1,4 +1,4 @@
-//! Against a server that speaks TLS, on a socket.
+//! Tests the client against a local TLS server.
 
 use std::{convert::Infallible, fs, time::Duration};
 
@@ -28,12 +28,12 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use crate::{Identity, Secret, Token, Trust};
 
-/// How long a slow answer takes after it has begun.
+/// Delay of a slow response's body.
 const SLOW: Duration = Duration::from_millis(500);
-/// So long is waited for what has to happen, however slow the machine is: only a failure takes it.
+/// Time limit that is generous enough for any machine. Only a failing test reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// An authority of certificates.
+/// A certificate authority.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -55,14 +55,15 @@ impl Authority {
     }
 }
 
-/// A server that answers with a line of what it was asked; the first time it is too busy.
+/// A server that echoes a summary of each request. It responds with 429 if the first request is for `/busy`.
 struct Server {
     access: Access,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
 impl Server {
-    /// Its certificate is for `name`; it believes clients of that authority alone.
+    /// Starts a server with a certificate for `name`. If `clients` is set, it requires client certificates
+    /// from that CA.
     async fn start(authority: &Authority, name: &str, clients: Option<&Authority>) -> Server {
         let identity = authority.certify(name);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -136,19 +137,19 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, asked: Arc<Mutex<Vec<Str
                     Ok::<_, Infallible>(answer)
                 }
             });
-            // One answer a connection, so that the next shakes hands anew.
+            // One response per connection, so that every request needs a new handshake.
             let _ =
                 http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), answer).await;
         });
     }
 }
 
-/// The answer to a request for that path.
+/// Returns the response body for `path`.
 async fn ask(client: &kube::Client, path: &str) -> Result<String, kube::Error> {
     client.request_text(Request::get(path).body(Vec::new()).unwrap()).await
 }
 
-/// The first answer to it that comes in time: a client may have less patience than this machine needs.
+/// Retries until a response arrives, because the client's timeout may be too short for a slow machine.
 async fn ask_until_answered(client: &kube::Client, path: &str) -> String {
     let answered = async {
         loop {
@@ -215,7 +216,7 @@ async fn who_was_never_reached_has_done_nothing() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(Duration::from_millis(100)), ..server.access.clone() });
     assert!(!never_connected(&ask(&client, "/silent").await.unwrap_err()));
-    // There is no handshake: the system takes the connection.
+    // The kernel accepts the connection, but no handshake follows.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("https://{}", mute.local_addr().unwrap()).parse().unwrap();
     let access = Access { server: address, connect: Duration::from_millis(100), ..server.access.clone() };
@@ -231,8 +232,8 @@ async fn an_answer_has_to_begin_soon_and_may_then_take_its_time() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(SLOW / 2), ..server.access.clone() });
     let refused = timeout(TEST_TIMEOUT, ask(&client, "/silent")).await.unwrap().unwrap_err();
-    assert!(format!("{refused:?}").contains("no answer within"), "{refused:?}");
-    // As a watch, of which nothing comes at first.
+    assert!(format!("{refused:?}").contains("did not respond within"), "{refused:?}");
+    // Like a watch, which sends nothing at first.
     assert_eq!(ask_until_answered(&client, "/slow").await, "/below/slow , test/1");
 }
 
@@ -372,7 +373,7 @@ async fn a_plugin_gives_a_certificate_and_another_when_that_has_expired() {
     let client =
         connect(&Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() });
     gives(&authority, "2001-01-01T00:00:00Z");
-    assert!(ask(&client, "/api").await.is_err(), "the server does not believe that one");
+    assert!(ask(&client, "/api").await.is_err(), "the server does not trust that certificate");
     gives(&clients, "2999-01-01T00:00:00+02:00");
     ask(&client, "/api").await.unwrap();
     fs::write(&file, "it is not asked again").unwrap();

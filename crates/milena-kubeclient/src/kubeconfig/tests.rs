@@ -5,7 +5,7 @@ use k8s_openapi::ByteString;
 use super::*;
 use crate::session::effective_user;
 
-/// As kind writes it, with what certificates it may.
+/// A kubeconfig as kind writes it, with placeholder certificates.
 const KIND: &str = r#"
 apiVersion: v1
 kind: Config
@@ -111,7 +111,7 @@ fn missing_and_invalid_fields_are_named() {
     for (from, to, says) in [
         (user, "client-certificate-data: Y2VydA==", "a client certificate has no client key"),
         ("server: \"https://127.0.0.1:6443\", ", "", "the cluster 'kind-kind' has no server"),
-        ("https://127.0.0.1:6443", "https://a b", "'https://a b' is no address"),
+        ("https://127.0.0.1:6443", "https://a b", "'https://a b' is not a valid API server address"),
         ("current-context: kind-kind", "current-context: x", "there is no context 'x'"),
         ("current-context: kind-kind", "", "no context is current"),
         ("cluster: kind-kind", "cluster: x", "there is no cluster 'x'"),

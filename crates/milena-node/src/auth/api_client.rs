@@ -1,5 +1,5 @@
-//! What logins and rights ask of the Kubernetes API server. The connection is handed in, so that a broker can be built without
-//! one.
+//! The Kubernetes API calls for authentication and authorization. The transport is injected, so that a broker
+//! can be built without a Kubernetes client.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use hyper::Request;
 use kube::{Resource, core::params::PostParams};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Sends a request, and gives the body of its answer or why there is none.
+/// Sends a request and returns the response body or an error message.
 type Exchange = dyn Fn(Request<Vec<u8>>) -> BoxFuture<'static, Result<String, String>> + Send + Sync;
 
 /// A client of the API server.
@@ -26,12 +26,12 @@ impl From<kube::Client> for ApiClient {
 }
 
 impl ApiClient {
-    /// The document at a path.
+    /// Returns the response body of a GET request for `path`.
     pub async fn get(&self, path: &str) -> Result<String, String> {
         self.0(Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?).await
     }
 
-    /// A review, with the status that the API server gives it.
+    /// Submits a review and returns it with the status that the API server filled in.
     pub async fn review<K>(&self, review: &K) -> Result<K, String>
     where
         K: Resource<DynamicType = ()> + Serialize + DeserializeOwned,

@@ -1,4 +1,4 @@
-//! Rules of access control lists as the protocol has them.
+//! Converts ACL bindings from and to their codes in the Kafka protocol.
 
 use kafka_protocol::{ResponseError, messages::create_acls_request::AclCreation};
 use milena_auth::acl::{
@@ -7,16 +7,16 @@ use milena_auth::acl::{
 };
 use milena_control::Refusal;
 
-/// What stands for any value in a filter.
+/// Filter code that matches any value.
 pub const ANY: i8 = 1;
-/// Kafka has rules about delegation tokens, too: resources and operations of which there are none here.
+/// Resource type codes for delegation tokens, which Milena does not have.
 pub const KINDS_OF_TOKENS: [i8; 2] = [6, 7];
 /// Operation codes for delegation tokens, which Milena does not have.
 pub const OPERATIONS_OF_TOKENS: [i8; 2] = [13, 14];
-/// Patterns that are about the resource of a name.
+/// Pattern type code of a filter that selects all patterns matching a resource name.
 pub const MATCH: i8 = 2;
 
-/// Kafka's numbers of what rules are made of.
+/// Kafka's resource type codes.
 pub const KINDS: [(i8, AclResourceType); 4] = [
     (2, AclResourceType::Topic),
     (3, AclResourceType::Group),
@@ -53,18 +53,18 @@ pub fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(ResponseError::InvalidRequest, message)
 }
 
-/// The rule that these numbers and names stand for.
+/// Validates an ACL creation and converts it to a binding.
 pub fn read(creation: &AclCreation) -> Result<Binding, Refusal> {
     let unknown = |what: &str, number: i8| invalid(format!("Invalid {what} {number}"));
     if KINDS_OF_TOKENS.contains(&creation.resource_type) {
-        return Err(invalid("There are no delegation tokens here, and no rules about them"));
+        return Err(invalid("ACLs for delegation tokens are not supported"));
     }
     let kind = find(&KINDS, creation.resource_type)
         .ok_or_else(|| unknown("resource type", creation.resource_type))?;
     let pattern = find(&PATTERNS, creation.resource_pattern_type)
         .ok_or_else(|| unknown("patternType", creation.resource_pattern_type))?;
     let user = user_of_principal(&creation.principal).filter(|user| !user.is_empty()).ok_or_else(|| {
-        invalid(format!("'{}' is no principal of a user, such as User:alice", &*creation.principal))
+        invalid(format!("'{}' is not a valid user principal; expected a value such as User:alice", &*creation.principal))
     })?;
     let name = creation.resource_name.to_string();
     if name.is_empty() {

@@ -1,5 +1,5 @@
-//! How much clients may use (KIP-13, KIP-124, KIP-599). A client that has used more is answered, is told in the answer how long
-//! it has to wait, and is not read from for that time (KIP-219).
+//! Enforces client quotas (KIP-13, KIP-124, KIP-599). A client that exceeds a quota gets a response with a
+//! throttle time, and the broker does not read from its connection for that time (KIP-219).
 
 use std::{
     collections::HashMap,
@@ -22,21 +22,23 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-/// What was not used for so long can be used at once: Kafka's `quota.window.num` and `quota.window.size.seconds`.
+/// Period for which unused quota accumulates as a burst: Kafka's `quota.window.num` and
+/// `quota.window.size.seconds`.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Nobody waits longer for having taken a broker's time, or for one large request.
+/// Maximum throttle time, even after a very large or expensive request.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// A thread's whole time is so many percent.
+/// Request percentage that corresponds to one full thread.
 const WHOLE: f64 = 100.0;
 
-/// So many rates are kept of clients that have left and owe something: those who owe least are forgotten first.
+/// Maximum number of buckets kept for disconnected clients in debt. The smallest debts are evicted first.
 const OWED: usize = 20_000;
 
-/// The rates in use, each shared by all connections that it holds for. A client that leaves and comes back finds its own.
+/// Token buckets, each shared by all connections that its quota applies to. A client that reconnects gets the
+/// same bucket.
 pub struct Rates {
     begun: Instant,
     shared: Mutex<Shared>,
-    /// Makes a key of what a rate is of, and for whom: names may be long.
+    /// Hashes the quota and its entity into a key, because names can be long.
     keys: RandomState,
     throttled_seconds: Counter<f64, AtomicU64>,
 }
@@ -44,18 +46,19 @@ pub struct Rates {
 #[derive(Default)]
 struct Shared {
     rates: HashMap<u64, Arc<Rate>>,
-    /// With so many it is looked which of them nobody needs.
+    /// Number of buckets at which unused ones are next evicted.
     look_at: usize,
 }
 
 #[derive(Debug)]
 struct Rate(Mutex<TokenBucket>);
 
-/// What the client of a connection may use; found out anew where something has changed.
+/// The quota state of one connection. Its buckets are looked up again when the users, principal or client id
+/// change.
 #[derive(Debug, Default)]
 pub struct Spending {
     known: ArcSwapOption<Known>,
-    /// How long the client has to wait for what it has used, as far as that was not waited for.
+    /// Throttle time that has not been applied yet.
     owed: Mutex<Duration>,
 }
 
@@ -68,7 +71,7 @@ struct Known {
 }
 
 impl Rates {
-    /// None yet. The seconds that clients have to wait are counted in `throttled_seconds`.
+    /// Creates an empty set of buckets. Throttle time is added to `throttled_seconds`.
     pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> Rates {
         Rates { begun: Instant::now(), shared: Mutex::default(), keys: RandomState::new(), throttled_seconds }
     }
@@ -77,7 +80,7 @@ impl Rates {
         let limit = limit(users, principal.name(), client, quota)?;
         let user = limit.by_user.then(|| principal.name());
         let client = limit.by_client.then_some(client);
-        // One that is changed begins anew.
+        // The limit is part of the key, so a changed quota starts with a fresh bucket.
         let key = self.keys.hash_one((quota, limit.value.to_bits(), user, client));
         Some(self.shared.lock().rate(key, limit.value, self.begun.elapsed()))
     }
@@ -97,7 +100,7 @@ impl Shared {
         rate
     }
 
-    /// Forgets what no connection needs and nobody would miss, for it is as a new one.
+    /// Evicts buckets that are unused and full, because they equal a new bucket.
     fn forget(&mut self, now: Duration) {
         let mut owed = Vec::new();
         self.rates.retain(|key, rate| {
@@ -116,7 +119,7 @@ impl Shared {
 }
 
 impl Spending {
-    /// What holds for a client that calls itself so; none where nothing is limited for it.
+    /// Returns the buckets for this client id, or `None` if no quotas are configured.
     fn known(&self, rates: &Rates, users: &Arc<Users>, peer: &Peer, client: &str) -> Option<Arc<Known>> {
         let principal = peer.principal.load();
         if !users.has_quotas() {
@@ -141,7 +144,7 @@ impl Spending {
         Some(known)
     }
 
-    /// Notes what a client has used, and answers how long it has to wait for that: it is not read from meanwhile.
+    /// Records usage and returns the throttle time, during which the connection is not read.
     pub fn spend(
         &self,
         rates: &Rates,
@@ -163,12 +166,12 @@ impl Spending {
         wait
     }
 
-    /// How long the client has to wait.
+    /// Returns the pending throttle time.
     pub fn owed(&self) -> Duration {
         *self.owed.lock()
     }
 
-    /// How long the client is not to be read from; from then on it owes nothing.
+    /// Returns the pending throttle time, if any, and resets it.
     pub fn take_wait(&self) -> Option<Duration> {
         Some(std::mem::take(&mut *self.owed.lock())).filter(|owed| !owed.is_zero())
     }
@@ -180,19 +183,19 @@ impl Known {
     }
 }
 
-/// The time that this took, as RequestPercentage counts it.
+/// Converts thread time to the unit of the `request_percentage` quota.
 pub fn percent_seconds(time: Duration) -> f64 {
     time.as_secs_f64() * WHOLE
 }
 
-/// Something to wait for, with the time that a thread has spent on it.
+/// A future that measures the thread time spent polling the inner future.
 pub struct Timed<F> {
     inner: F,
     spent: Duration,
 }
 
 impl<F: Future + Unpin> Timed<F> {
-    /// Nothing was spent yet.
+    /// Wraps `inner`.
     pub fn new(inner: F) -> Timed<F> {
         Timed { inner, spent: Duration::ZERO }
     }
@@ -221,7 +224,7 @@ mod tests {
         let spend =
             |shared: &mut Shared, key, amount, now| shared.rate(key, 100.0, now).0.lock().spend(amount, now);
         assert_eq!(spend(&mut shared, 0, 3000.0, NOW), Duration::from_secs(20));
-        // Others come and go, and keep to their quota.
+        // Other clients come and go within their quota.
         for key in 1..100_000 {
             spend(&mut shared, key, 1.0, NOW + Duration::from_micros(50 * key));
         }

@@ -1,4 +1,4 @@
-//! A connection's other end as requests see it.
+//! The per-connection client state that request handlers see.
 
 use std::{
     any::Any,
@@ -12,14 +12,14 @@ use super::{
     rights::{Authorizer, KnownRights, Rights},
 };
 
-/// The sender of a connection's requests, with its rights and what it has used of its quotas.
+/// The client of a connection, with its cached permissions and quota usage.
 #[derive(Debug)]
 pub struct Requester {
-    /// Its address and identity.
+    /// The client's address and identity.
     pub peer: Arc<Peer>,
-    /// What it may use, and has used.
+    /// The client's quota state.
     pub spending: Spending,
-    /// What has to end with its connection: share sessions.
+    /// State that is dropped when the connection closes: share sessions.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Whether the connection has produced or fetched records.
     pub carries_records: AtomicBool,
@@ -27,7 +27,7 @@ pub struct Requester {
 }
 
 impl Requester {
-    /// One that has asked for nothing yet.
+    /// Creates the state for a new connection.
     pub fn new(peer: Arc<Peer>) -> Arc<Requester> {
         Arc::new(Requester {
             peer,
@@ -38,7 +38,7 @@ impl Requester {
         })
     }
 
-    /// What it may do now.
+    /// Returns the client's current permissions.
     pub fn rights(&self, authorizer: &Authorizer) -> Rights {
         authorizer.of(&self.peer, &self.rights)
     }

@@ -1,5 +1,6 @@
-//! Who may do what. Each request asks [`Rights`], which the connection keeps until something changes: a decision is a lookup in
-//! what the KafkaUsers say and, for whom Kubernetes knows, in what its API server has answered.
+//! Authorization. Each request checks [`Rights`], which the connection caches until the ACLs or the principal
+//! change. A decision is a lookup in the ACLs of the KafkaUsers and, for Kubernetes identities, in cached
+//! RBAC results.
 
 mod kubernetes;
 mod memory;
@@ -29,16 +30,16 @@ use tokio::runtime::Handle;
 use crate::trail::Trail;
 pub use kubernetes::{Granted, Kubernetes};
 
-/// Decides for a broker.
+/// The authorizer of one broker.
 #[derive(Default)]
 pub struct Authorizer {
-    /// None while everybody may do everything.
+    /// `None` while authorization is disabled.
     access: ArcSwapOption<Access>,
     kubernetes: ArcSwapOption<Kubernetes>,
     trail: Arc<Trail>,
 }
 
-/// What decisions rest on until the next change.
+/// A snapshot of the authorization config.
 #[derive(Debug)]
 struct Access {
     users: Arc<Users>,
@@ -47,18 +48,18 @@ struct Access {
     open: bool,
 }
 
-/// What a connection keeps of the rights of its client.
+/// A connection's cache of its client's permissions.
 #[derive(Debug, Default)]
 pub struct KnownRights(ArcSwapOption<Limited>);
 
-/// What the client of a connection may do, until something changes.
+/// A snapshot of a client's permissions.
 #[derive(Clone, Debug, Default)]
 pub struct Rights(Option<Arc<Limited>>);
 
-/// The rights of somebody who may not do everything.
+/// The permissions of a client that is subject to authorization.
 #[derive(Debug)]
 struct Limited {
-    /// Two are never the same.
+    /// Unique number of this snapshot.
     number: u64,
     access: Arc<Access>,
     principal: Arc<Principal>,
@@ -69,11 +70,11 @@ struct Limited {
     granted: Option<Arc<Granted>>,
 }
 
-/// Which decisions there were: those of another stamp may be others.
+/// Version of a client's permissions. Decisions cached under a different stamp may be stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp(u64, u64);
 
-/// Kafka's answer to whoever may not do something with a resource of that kind.
+/// Returns Kafka's authorization error for a resource type.
 pub fn unauthorized(kind: AclResourceType) -> Refusal {
     let (code, message) = match kind {
         AclResourceType::Topic => (ResponseError::TopicAuthorizationFailed, "Topic authorization failed."),
@@ -89,12 +90,13 @@ pub fn unauthorized(kind: AclResourceType) -> Refusal {
 }
 
 impl Authorizer {
-    /// One that tells of refusals there. Everybody may do everything until it is told more.
+    /// Creates an authorizer that records denials in `trail`. It allows everything until authorization is
+    /// configured.
     pub fn new(trail: Arc<Trail>) -> Authorizer {
         Authorizer { trail, ..Authorizer::default() }
     }
 
-    /// Goes by these users from now on. `open`: what no rule is about is for everybody.
+    /// Applies the ACLs of `users`. If `open` is true, resources without any ACL are accessible to everyone.
     pub fn follow(&self, users: &Arc<Users>, open: bool) {
         let same = |access: &Arc<Access>| Arc::ptr_eq(&access.users, users) && access.open == open;
         let known = self.access.load();
@@ -109,17 +111,17 @@ impl Authorizer {
         self.access.store(access);
     }
 
-    /// Asks the API server, too, from now on.
+    /// Enables Kubernetes RBAC in addition to ACLs.
     pub fn ask_kubernetes(&self, kubernetes: Arc<Kubernetes>) {
         self.kubernetes.store(Some(kubernetes));
     }
 
-    /// What RBAC allows to users who are connected here, as far as it was asked.
+    /// Returns the cached RBAC grants of connected users as ACL bindings.
     pub fn granted(&self) -> Vec<Binding> {
         self.kubernetes.load().as_ref().map(|asked| asked.allowed()).unwrap_or_default()
     }
 
-    /// What the client of a connection may do. A lookup, but for the first one after a change.
+    /// Returns a client's permissions. They come from `kept`, except on the first call after a change.
     pub(super) fn of(&self, peer: &Peer, kept: &KnownRights) -> Rights {
         let access = self.access.load();
         let Some(access) = access.as_ref() else { return Rights::default() };
@@ -136,7 +138,8 @@ impl Authorizer {
         }
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let kubernetes = self.kubernetes.load();
-        // Others are not in Kubernetes, whatever they are called.
+        // Only Kubernetes identities have groups. Other principals get no RBAC grants, even with the same
+        // name.
         let is_known = !principal.groups().is_empty();
         let limited = Arc::new(Limited {
             number: NUMBERS.fetch_add(1, Ordering::Relaxed),
@@ -158,24 +161,24 @@ impl Limited {
         self.address.ip().to_canonical()
     }
 
-    /// Whether everybody may do everything with a resource, for no rule is about it.
+    /// Returns whether the resource is accessible to everyone because no ACL matches it.
     fn is_open(&self, kind: AclResourceType, name: &str) -> bool {
         self.access.open && !self.access.users.acls.has_rule_for(kind, name)
     }
 }
 
 impl Rights {
-    /// Whether nothing has to be asked.
+    /// Returns whether every operation is allowed.
     pub fn are_all(&self) -> bool {
         self.0.as_ref().is_none_or(|limited| limited.is_super)
     }
 
-    /// Whether the API server has a say in it.
+    /// Returns whether Kubernetes RBAC applies to this client.
     pub fn asks_kubernetes(&self) -> bool {
         self.0.as_ref().is_some_and(|limited| !limited.is_super && limited.granted.is_some())
     }
 
-    /// Which decisions these are.
+    /// Returns the version of these permissions.
     pub fn stamp(&self) -> Stamp {
         let stamp = |limited: &Arc<Limited>| {
             Stamp(limited.number, limited.granted.as_ref().map_or(0, |it| it.changes()))
@@ -183,8 +186,8 @@ impl Rights {
         self.0.as_ref().map(stamp).unwrap_or_default()
     }
 
-    /// Whether an operation is allowed, as far as that is known: see [`Rights::learn`]. Where it is not, its client is refused,
-    /// and the trail says so.
+    /// Returns whether an operation is allowed, and records a denial in the audit log. Only cached RBAC
+    /// results count: see [`Rights::learn`].
     pub fn allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let is_allowed = self.would_allow(operation, kind, name);
         if let (false, Some(limited)) = (is_allowed, &self.0) {
@@ -193,7 +196,8 @@ impl Rights {
         is_allowed
     }
 
-    /// The same where nobody is refused: what a client may not see is left out, or another right will do.
+    /// Like [`Rights::allow`], but without an audit entry. Use it to filter lists, or if another permission
+    /// also suffices.
     pub fn would_allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
         match limited.rules.rights(limited.host(), kind, name).verdict(operation) {
@@ -207,16 +211,16 @@ impl Rights {
         }
     }
 
-    /// Whether an operation is allowed on any resource of a kind, whatever its name.
+    /// Returns whether an operation is allowed on at least one resource of this type.
     pub fn allow_on_any(&self, operation: AclOperation, kind: AclResourceType) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
-        // RBAC cannot be asked whether there is any name on which it allows something.
+        // RBAC has no query for "allowed on some name".
         limited.granted.is_some()
             || limited.rules.allows_any(limited.host(), kind, operation)
             || limited.is_open(kind, ANY_NAME)
     }
 
-    /// Whether the API server would have to be asked about any of these.
+    /// Returns whether any of these names needs an access review.
     pub fn has_to_learn<'a>(
         &self,
         operation: AclOperation,
@@ -226,8 +230,8 @@ impl Rights {
         !self.unknown(operation, kind, names).is_empty()
     }
 
-    /// Waits until it is known whether an operation is allowed on these. That takes a question to the API server for what it was
-    /// not asked lately; mostly it takes nothing.
+    /// Runs access reviews for the names that have no cached RBAC result. Usually there are none, and this
+    /// returns at once.
     pub async fn learn<'a>(
         &self,
         operation: AclOperation,
@@ -242,7 +246,7 @@ impl Rights {
         }
     }
 
-    /// Those of the names about which the API server has to be asked.
+    /// Returns the names that need an access review.
     fn unknown<'a>(
         &self,
         operation: AclOperation,
@@ -261,7 +265,7 @@ impl Rights {
         names.into_iter().filter(is_unknown).map(Arc::from).collect()
     }
 
-    /// The operations that are allowed on a resource, as clients are told (KIP-430).
+    /// Returns the bit field of the authorized operations on a resource (KIP-430).
     pub async fn operations(&self, kind: AclResourceType, name: &str) -> i32 {
         let known = Operations::known_to(kind);
         if self.are_all() {
@@ -279,7 +283,7 @@ impl Rights {
 impl Viewer for Rights {
     fn keep_visible(&self, topics: &mut BTreeSet<String>) {
         let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-        // What a group has looked up has a thread of its own.
+        // Groups resolve subscriptions on a blocking thread, so it is safe to block here.
         Handle::current().block_on(self.learn(describe, kind, topics.iter().map(String::as_str)));
         topics.retain(|name| self.would_allow(describe, kind, name));
     }

@@ -1,4 +1,5 @@
-//! What the operator is told of one group's lag, for an autoscaler. Nothing is left out silently: too small a lag would take pods away.
+//! Reports one group's lag to the operator for autoscaling. Missing data is an error, because a lag that is
+//! too low would remove pods.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,17 +17,18 @@ use tokio::{task::block_in_place, time::sleep};
 use super::{Coordinators, GroupCoordinator};
 use crate::node::Node;
 
-/// What is read at a time in the search for a partition's next record, which mostly is in the first batch.
+/// Limits of each read in the search for a partition's next record, which is usually in the first batch.
 const SEARCH_LIMITS: ReadLimits =
     ReadLimits { max_bytes: 16 * 1024, whole_batch: true, in_memory: usize::MAX };
-/// After so many reads that found only what consumers skip, the time of that counts.
+/// Maximum number of reads that find only skipped batches. After that, the last skipped batch's timestamp is
+/// used.
 const MAX_SEARCH_READS: usize = 16;
-/// Wait for records that are on their way from the bucket.
+/// Delay before retrying a read while records are being fetched from the bucket.
 const BUCKET_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// A batch is decompressed up to the record that is looked for, and no further than this.
+/// Maximum number of bytes to decompress from a batch while looking for a record.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
-/// Answers one question.
+/// Handles a lag request from the operator.
 pub async fn answer_on_lag(coordinators: &Coordinators, question: Request) -> Response {
     let answer = match question {
         Request::Offsets { group, topic } => offsets(coordinators, &group, topic.as_deref()),
@@ -42,7 +44,7 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
         let mut topics: BTreeMap<String, HashMap<i32, i64>> =
             only.map(|topic| (topic.to_owned(), HashMap::new())).into_iter().collect();
         for topic in coordinator.fetch_all(&group, false) {
-            // Offsets of a topic that the application has given up stay for days.
+            // Skip topics that the group no longer consumes, because their offsets remain for days.
             if only.map_or_else(|| coordinator.may_read(&group, &topic.name), |only| only == topic.name) {
                 let committed = topic.partitions.iter().filter(|one| one.offset >= 0);
                 topics.insert(topic.name, committed.map(|one| (one.partition, one.offset)).collect());
@@ -51,7 +53,7 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
         found = Some((coordinator.kind_of(&group) == Some("share"), group, topics));
     });
     let Some((is_share_group, group, topics)) = found else {
-        return looked.map(|()| Response::NoGroup).map_err(|_| "it is loading groups".to_owned());
+        return looked.map(|()| Response::NoGroup).map_err(|_| "the coordinator is loading groups".to_owned());
     };
     let (view, mut positions) = (coordinators.node.view(), Vec::new());
     for (topic, committed) in topics {
@@ -87,10 +89,10 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<R
     for Position { topic, partition, offset, .. } in positions {
         let failed = |why: &str| format!("partition {partition} of {topic}: {why}");
         let refused = |error: PartitionError| failed(&error.message);
-        let replica = node.partition(topic, *partition).ok_or_else(|| failed("it is not here"))?;
+        let replica = node.partition(topic, *partition).ok_or_else(|| failed("this broker has no replica"))?;
         replica.check_leads().map_err(refused)?;
         let end = replica.latest_offset(Reach::HighWatermark).map_err(refused)?.offset;
-        // What retention has taken is no work any more.
+        // Records deleted by retention do not count as lag.
         let from = offset.unwrap_or(0).max(replica.earliest_offset().map_err(refused)?.offset);
         records = records.saturating_add(end.saturating_sub(from).max(0));
         if with_age {
@@ -104,8 +106,9 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<R
     Ok(Response::Behind { records, age_ms })
 }
 
-/// The timestamp of the first record from `offset` on that a consumer gets. Markers and aborted transactions do not count: a group
-/// that has read everything may stand before them for ever.
+/// Returns the timestamp of the first record at or after `offset` that a consumer would receive. Markers and
+/// aborted transactions are skipped, because a group that has read everything may stay in front of them
+/// forever.
 async fn time_of_next_record(replica: &Partition, mut offset: i64, end: i64) -> Result<Option<i64>, String> {
     let mut skipped_ms = None;
     for _ in 0..MAX_SEARCH_READS {
@@ -139,11 +142,12 @@ async fn time_of_next_record(replica: &Partition, mut offset: i64, end: i64) -> 
     if offset >= end {
         Ok(None)
     } else {
-        skipped_ms.map(Some).ok_or_else(|| "its records are not here yet".to_owned())
+        skipped_ms.map(Some).ok_or_else(|| "records are not available locally yet".to_owned())
     }
 }
 
-/// Batches from an offset on, and the aborted transactions among them by producer and first offset.
+/// Reads batches from `offset`, and returns them with their aborted transactions as (producer id, first
+/// offset).
 fn read(replica: &Partition, offset: i64) -> Result<(bytes::Bytes, Vec<(i64, i64)>), PartitionError> {
     let is_decided = offset < replica.latest_offset(Reach::LastStableOffset)?.offset;
     let reach = if is_decided { Reach::LastStableOffset } else { Reach::HighWatermark };

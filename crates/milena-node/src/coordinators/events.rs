@@ -1,11 +1,11 @@
-//! What happens in groups: one log line each, and work that takes long.
+//! Logs group events and starts the slow work that they request.
 
 use milena_coordinators::groups::{Coordinator, Event};
 use tracing::info;
 
 use super::{GroupCoordinator, shard::Shard};
 
-/// Writes the events of one call, and has the work done that is among them.
+/// Handles the events of one state machine call.
 pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
     for event in events {
         match event {
@@ -13,9 +13,9 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
             Event::AssignShares(work) => shard.work(|| work.run(), Coordinator::shares_assigned),
             Event::ShareJobsDue => shard.news.notify_one(),
             Event::Epoch { group_id, epoch, members } => {
-                info!(group = group_id, epoch, members, "partitions are shared out anew");
+                info!(group = group_id, epoch, members, "computed a new group assignment");
             }
-            Event::Converted { group_id, to } => info!(group = group_id, "now of the {to} protocol"),
+            Event::Converted { group_id, to } => info!(group = group_id, "group converted to the {to} protocol"),
             Event::Rebalancing { group_id, generation_id, reason, member_id } => {
                 info!(
                     group = group_id,
@@ -25,19 +25,19 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
                 );
             }
             Event::Generation { group_id, generation_id, members: 0 } => {
-                info!(group = group_id, generation = generation_id, "empty");
+                info!(group = group_id, generation = generation_id, "group is empty");
             }
             Event::Generation { group_id, generation_id, members } => {
-                info!(group = group_id, generation = generation_id, members, "a new generation");
+                info!(group = group_id, generation = generation_id, members, "group started a new generation");
             }
             Event::Stable { group_id, generation_id } => {
-                info!(group = group_id, generation = generation_id, "stable");
+                info!(group = group_id, generation = generation_id, "group is stable");
             }
             Event::MemberRemoved { group_id, member_id, reason } => {
                 info!(group = group_id, member = member_id, "member removed: {reason}");
             }
             Event::Succeeded { group_id, member_id, predecessor } => {
-                info!(group = group_id, member = member_id, predecessor, "a member takes another's place");
+                info!(group = group_id, member = member_id, predecessor, "group member replaced its predecessor");
             }
             Event::OffsetsExpired { group_id, count } => {
                 info!(group = group_id, count, "offsets expired");

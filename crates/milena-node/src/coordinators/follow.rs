@@ -1,4 +1,4 @@
-//! Keeps the shards in line with what this broker leads.
+//! Loads and unloads shards as this broker gains and loses leadership.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -14,12 +14,12 @@ use uuid::Uuid;
 
 use super::{Coordinators, HostedMachine, Shards, load::load, shard::Shard};
 
-/// How long after a log that could not be read it is read again.
+/// Delay before another attempt to load an unreadable log.
 const UNREADABLE_LOG_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// A state that has not lasted so long is not loaded anew at once.
+/// Minimum interval between reloads of a shard.
 const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Follows the broker's view until the stop, then sends everyone that waits away.
+/// Keeps the shards in sync with the broker's view. At shutdown, closes them and fails waiting requests.
 pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
     let mut follower = Follower::new(&coordinators);
     let mut changes = coordinators.node.view_changes();
@@ -53,7 +53,7 @@ impl Follower {
         self.follow_deletions::<M>(coordinators, &view.image);
     }
 
-    /// One shard for each partition that this broker leads, and for its leader epoch.
+    /// Keeps exactly one shard for each led partition, in its current leader epoch.
     fn follow_leaders<M: HostedMachine>(coordinators: &Arc<Coordinators>, view: &View) {
         let led = led(view, M::TOPIC);
         let mut closed = Vec::new();
@@ -85,7 +85,7 @@ impl Follower {
         M::all(coordinators).changed();
     }
 
-    /// What is kept for a topic whose deletion is recorded is taken back.
+    /// Removes the coordinator state of topics whose deletion is recorded.
     fn follow_deletions<M: HostedMachine>(&mut self, coordinators: &Coordinators, image: &Arc<ClusterImage>) {
         let (_, gone) = self.image.differences(image);
         self.missing.extend(gone.into_iter().map(|topic| (topic.id, topic.name.clone())));
@@ -120,7 +120,7 @@ fn led(view: &View, topic: &str) -> HashMap<i32, Arc<Partition>> {
         .collect()
 }
 
-/// Loads a shard and looks after it until it is closed; where a record was refused, once more.
+/// Loads a shard and runs it until it is closed. Reloads it after a rejected append.
 async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
     let partition = shard.partition.name();
     while shard.is_current() {
@@ -153,7 +153,7 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
                 error!(
                     partition,
                     error,
-                    "{} cannot be loaded, their clients have to wait; trying again",
+                    "{} cannot be loaded; clients must wait until a retry succeeds",
                     M::SUBJECT
                 );
                 M::all(&coordinators).mark_unreadable(&shard);
@@ -165,7 +165,7 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
 }
 
 impl<M: HostedMachine> Shards<M> {
-    /// Puts the broker's settings in force in every shard, unless they are.
+    /// Applies the broker config to every shard if it has changed.
     pub(super) fn take_settings(&self) {
         let mut taken = self.settings.lock();
         let settings = self.peers.node.config();
@@ -176,7 +176,7 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// Gives a shard the settings that the others have taken while it was loaded.
+    /// Applies the current config to a shard, which may have missed a change while it was loading.
     fn give_settings(&self, shard: &Shard<M>) {
         let taken = self.settings.lock();
         shard.set_config(Arc::new(M::settings(&taken)));

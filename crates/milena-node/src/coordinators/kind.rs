@@ -1,4 +1,4 @@
-//! The kinds of coordinators, and what each has of its own in a broker.
+//! The kinds of coordinators, and the trait that connects their state machines to the broker.
 
 use std::{collections::BTreeSet, future::pending, sync::Arc};
 
@@ -16,8 +16,8 @@ use super::{
 };
 use crate::memory::ClientState;
 
-/// Every kind that there is. Clients find their coordinators by this list, and a broker loads them, and reports what it
-/// cannot read, as it says.
+/// All kinds of coordinators. This table drives FindCoordinator, loading, and the reporting of unreadable
+/// partitions.
 pub static KINDS: [CoordinatorKind; 3] = [
     CoordinatorKind::of::<GroupCoordinator>(0, AclResourceType::Group, None),
     CoordinatorKind::of::<TransactionCoordinator>(
@@ -30,17 +30,17 @@ pub static KINDS: [CoordinatorKind; 3] = [
 
 /// One kind of coordinator.
 pub struct CoordinatorKind {
-    /// What FindCoordinator calls it.
+    /// Key type in FindCoordinator requests.
     pub key_type: i8,
-    /// What its keys are for access control.
+    /// ACL resource type of the keys.
     pub resource: AclResourceType,
-    /// What every broker of the cluster must have before clients are sent to one.
+    /// Feature that every broker must support before clients are sent to this coordinator.
     pub feature: Option<&'static str>,
     /// The topic that holds its records.
     pub topic: &'static str,
-    /// What it keeps, for people.
+    /// Name of the stored state in messages, such as "groups".
     pub subject: &'static str,
-    /// Runs those of the partitions that a broker leads, until the stop.
+    /// Runs the shards of this kind until shutdown.
     pub follow: fn(Arc<Coordinators>, watch::Receiver<bool>) -> BoxFuture<'static, ()>,
     unreadable: fn(&Coordinators) -> BTreeSet<PartitionKey>,
 }
@@ -63,12 +63,12 @@ impl CoordinatorKind {
     }
 }
 
-/// The partitions that another in-sync replica is to lead, for this broker's copy cannot be read.
+/// Returns the partitions that another in-sync replica should lead because the local log is unreadable.
 pub fn unreadable(coordinators: &Coordinators) -> BTreeSet<PartitionKey> {
     KINDS.iter().flat_map(|kind| (kind.unreadable)(coordinators)).collect()
 }
 
-/// A state machine of which this broker runs one for each partition of a topic that it leads.
+/// A state machine that this broker runs once for each partition of an internal topic that it leads.
 pub trait HostedMachine:
     Machine<
         Token = oneshot::Sender<<Self as Machine>::Response>,
@@ -82,7 +82,7 @@ pub trait HostedMachine:
 {
     /// The topic that holds their records.
     const TOPIC: &'static str;
-    /// What they keep, for logs.
+    /// Name of the stored state in log messages.
     const SUBJECT: &'static str;
     /// The budget that their state counts against.
     const BUDGET: Option<ClientState> = None;
@@ -97,16 +97,16 @@ pub trait HostedMachine:
         (request(self), None)
     }
 
-    /// Those that this broker runs.
+    /// Returns this broker's shards of this kind.
     fn all(coordinators: &Coordinators) -> &Shards<Self>;
 
-    /// Their settings, out of the broker's.
+    /// Derives the state machine's config from the broker config.
     fn settings(config: &BrokerConfig) -> Self::Config;
 
-    /// Acts on what happened in one of them.
+    /// Handles the events of a shard.
     fn happened(shard: &Shard<Self>, events: Vec<Self::Event>);
 
-    /// Does what is to be done beside, as long as the shard serves.
+    /// Returns the background task that runs while the shard is active.
     fn look_after(_coordinators: Arc<Coordinators>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(pending())
     }

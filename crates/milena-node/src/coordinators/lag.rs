@@ -1,5 +1,5 @@
-//! How many records groups have not read yet. It is found out while somebody reads the metrics, who sees what was found after
-//! the time before: brokers that lead what a group reads are asked for the ends of their logs, in one request each.
+//! The consumer lag metric. Each scrape triggers a refresh and returns the result of the previous one. A
+//! refresh sends one ListOffsets request to each broker that leads a consumed partition.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -30,14 +30,14 @@ use tracing::debug;
 use super::Coordinators;
 use crate::metrics::escape_label;
 
-/// A broker that does not answer within that time is asked again when the metrics are read next.
+/// Time limit for a ListOffsets request. The next scrape retries it.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The version of ListOffsets: every release has it.
+/// ListOffsets version that every release supports.
 const LIST_OFFSETS_VERSION: i16 = 5;
-/// ListOffsets asks so for the end of what consumers see.
+/// ListOffsets timestamp that requests the high watermark.
 const LATEST: i64 = -1;
 
-/// The figures, for groups that this broker coordinates.
+/// Lag metrics of the groups that this broker coordinates.
 #[derive(Default)]
 pub struct Lags {
     records: Family<Labels, Gauge>,
@@ -45,20 +45,19 @@ pub struct Lags {
     under_way: AtomicBool,
 }
 
-/// Whose figure it is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, EncodeLabelSet)]
 struct Labels {
     group: String,
     topic: String,
 }
 
-/// A partition by the topic's name.
+/// A topic name and partition index.
 type Named = (Arc<str>, i32);
 
 impl Lags {
-    /// Has the metrics show them.
+    /// Adds the metric to `registry`.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "Records that a group has not read yet, by topic; of groups that this broker coordinates";
+        let help = "Consumer lag in records by group and topic, for groups that this broker coordinates";
         registry.register("consumer_group_lag", help, self.records.clone());
     }
 
@@ -73,7 +72,7 @@ impl Lags {
         *shown = found.into_keys().collect();
     }
 
-    /// Finds the figures anew, unless that is under way.
+    /// Starts a background refresh unless one is in progress.
     pub fn refresh(self: &Arc<Self>, coordinators: &Arc<Coordinators>) {
         if self.under_way.swap(true, Ordering::AcqRel) {
             return;
@@ -88,10 +87,10 @@ impl Lags {
     }
 }
 
-/// Which group has committed which offset of which partition.
+/// Returns all committed offsets as (group, partition, offset).
 fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, Named, i64)> {
     let (mut all, mut names) = (Vec::new(), HashMap::<String, Arc<str>>::new());
-    // Groups that are being loaded are there the next time.
+    // Groups that are still loading are included in a later refresh.
     let _ = coordinators.groups.each(|coordinator| {
         for group in coordinator.list() {
             for topic in coordinator.fetch_all(&group.group_id, false) {
@@ -107,7 +106,7 @@ fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, Named, i64)> {
     all
 }
 
-/// Where the logs of these partitions end for consumers, as far as their leaders tell.
+/// Returns the high watermarks of these partitions, omitting those whose leader does not report one.
 pub async fn log_ends(
     coordinators: &Coordinators,
     wanted: impl Iterator<Item = &Named>,
@@ -157,7 +156,7 @@ async fn ends_elsewhere(
     {
         Ok(answer) => answer,
         Err(error) => {
-            debug!(leader, %error, "the lag of groups is not known for what this broker leads");
+            debug!(leader, %error, "cannot get end offsets from the leader; omitting its partitions from consumer lag");
             return Vec::new();
         }
     };
@@ -169,7 +168,7 @@ async fn ends_elsewhere(
     told.collect()
 }
 
-/// The records that each group lacks of each topic; without partitions whose end is not known.
+/// Returns the lag by group and topic, omitting partitions whose end offset is unknown.
 fn lags(committed: &[(String, Named, i64)], ends: &HashMap<Named, i64>) -> BTreeMap<Labels, i64> {
     let mut lags = BTreeMap::new();
     for (group, partition, offset) in committed {
@@ -195,7 +194,7 @@ mod tests {
             ("b\"} 1\n".to_owned(), of(0), 10),
             ("c".to_owned(), of(2), 1),
         ];
-        // The log may have been cut since: nobody lacks less than nothing.
+        // The log may have been truncated since the commit, but lag is never negative.
         let ends = [(of(0), 9), (of(1), 10)].into();
         let found = lags(&committed, &ends);
         let found: Vec<_> = found.iter().map(|(labels, lag)| (labels.group.as_str(), *lag)).collect();

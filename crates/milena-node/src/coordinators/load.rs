@@ -1,4 +1,4 @@
-//! Reading a coordinator's partition back.
+//! Rebuilds a coordinator's state by replaying its partition.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use super::{EffectsOf, HostedMachine, clock, shard::Shard};
 
 /// Bytes that are read at a time.
 const READ_BYTES: usize = 1024 * 1024;
-/// What a batch may decompress to. What this broker writes is not compressed.
+/// Maximum decompressed size of a batch, in bytes. This broker itself writes uncompressed batches.
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
-/// Reads a shard's partition; nothing if this broker stops leading it meanwhile.
+/// Replays a shard's partition. Returns `None` if this broker loses leadership meanwhile.
 ///
 /// # Errors
-/// Why the log cannot be read.
+/// The log cannot be read.
 pub async fn load<M: HostedMachine>(
     shard: &Shard<M>,
     config: Arc<M::Config>,
@@ -36,15 +36,15 @@ pub async fn load<M: HostedMachine>(
     Ok(Some((machine, effects)))
 }
 
-/// What is above the high watermark may be lost with this leader: nobody is told of it before it is committed.
-/// False if another leader epoch begins first.
+/// Waits until the high watermark reaches `end`, because clients must not see state that could be lost with
+/// this leader. Returns false if the leader epoch changes first.
 async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
     loop {
         let waiter = Arc::new(Waiter::default());
-        // Asked for before looking: an advance in between is not missed.
+        // Register before reading the high watermark, so that no advance is missed.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
-        // Looked at after the offset, which may be another leader's by now.
+        // Check this after reading the high watermark, which may already belong to another leader.
         if !shard.is_current() {
             return false;
         }
@@ -89,15 +89,16 @@ fn take_batch(replay: &mut impl Replay, batch: &Batch<'_>) -> Result<(), String>
             true => replay.record_in_transaction(header.producer_id, record.offset, key, record.value),
             false => replay.record(record.offset, key, record.value),
         };
-        // A record that cannot be understood is no reason to lose all others.
+        // Skip an invalid record instead of losing all the others.
         if let Err(error) = taken {
-            warn!(offset = record.offset, %error, "a coordinator's record is left out");
+            warn!(offset = record.offset, %error, "skipping an invalid coordinator record");
         }
     }
     Ok(())
 }
 
-/// Whether the key of a control record is that of a commit, or of an abort; none for other control records.
+/// Returns true for the key of a commit marker, false for an abort marker, and `None` for other control
+/// records.
 fn is_commit(key: &[u8]) -> Option<bool> {
     let (_version, kind) = key.split_first_chunk::<2>()?;
     match i16::from_be_bytes(*kind.first_chunk()?) {
@@ -130,7 +131,8 @@ mod tests {
         Record::Offset { key, value: Some(value) }
     }
 
-    /// What is committed after a commit of 5 at offset 0, and these within a transaction at offset 1.
+    /// Replays a commit of 5, a transactional commit of 9, then `later` and `marker`, and returns the
+    /// committed offset.
     fn committed(marker: Option<u8>, later: Option<i64>) -> i64 {
         let mut replay = Replay::default();
         let mut take = |builder: BatchBuilder, key: &[u8], value: Option<&[u8]>| {

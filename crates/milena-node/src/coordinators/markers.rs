@@ -1,4 +1,4 @@
-//! Tells the leaders of partitions how transactions have ended.
+//! Sends transaction markers to partition leaders and writes them to local partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
@@ -26,28 +26,28 @@ use super::{
 };
 use crate::peers::Unanswered;
 
-/// The version in which other brokers are asked.
+/// Request version used between brokers.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
-/// How long a marker may take to be replicated before its sender asks again.
+/// Time limit for replicating a marker, after which the sender retries.
 const REPLICATED: Duration = Duration::from_secs(2);
-/// How long an answer may take.
+/// Time limit for a response.
 const ANSWER: Duration = Duration::from_secs(10);
-/// After what was refused, nothing is sent for so long.
+/// Delay before retrying rejected markers.
 const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 
-/// What came of telling one broker.
+/// The result of sending markers to one leader.
 struct Told {
     leader: i32,
-    /// Partitions that know now.
+    /// Markers that were written.
     done: Vec<Untold>,
-    /// What was sent, and may or may not be written yet.
+    /// Markers that were sent but got no response.
     lost: Vec<Untold>,
 }
 
-/// What each leader still owes an answer to, by transactional id.
+/// Markers awaiting a response, by leader and transactional id.
 type Owed = HashMap<i32, HashMap<Arc<str>, Untold>>;
 
-/// Sends the markers of one coordinator as long as it serves, to each leader all that there are at a time.
+/// Sends a shard's markers while it is active, batching all pending markers per leader.
 pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
     let mut views = coordinators.node.view_changes();
     let mut owed = Owed::new();
@@ -71,7 +71,7 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     }
 }
 
-/// These may or may not still be written: they are sent again with a higher epoch.
+/// Reports markers that may still be written late. They are resent with a higher epoch.
 fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[Untold]) {
     if lost.is_empty() {
         return;
@@ -94,7 +94,7 @@ fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[Untold]) 
     });
 }
 
-/// What is to be sent, by leader. Partitions that are no more need not know.
+/// Returns the markers to send, by leader. Deleted partitions need none.
 fn due(
     coordinators: &Coordinators,
     shard: &Shard<TransactionCoordinator>,
@@ -109,11 +109,11 @@ fn due(
     due.by_leader
 }
 
-/// What is to be done about markers.
+/// Pending markers, grouped by the action they need.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Due {
     by_leader: BTreeMap<i32, Vec<Untold>>,
-    /// Partitions that are no more.
+    /// Markers for deleted partitions.
     gone: Vec<Untold>,
     /// Markers that a former leader may read late. If it leads again by then, it would end the next transaction.
     overtaken: Vec<Untold>,
@@ -153,7 +153,7 @@ impl Due {
     }
 }
 
-/// Whether that marker is on its way to the partition, but to another broker.
+/// Returns whether the same marker for this partition is in flight to a different broker.
 fn is_owed_by_another(owed: &Owed, leader: i32, untold: &Untold, topic: &str, index: i32) -> bool {
     owed.iter().filter(|(other, _)| **other != leader).any(|(_, sent)| {
         sent.get(&untold.id).is_some_and(|sent| {
@@ -166,14 +166,14 @@ fn is_owed_by_another(owed: &Owed, leader: i32, untold: &Untold, topic: &str, in
 enum Leader {
     Is(i32),
     Unknown,
-    /// It was deleted, and that is recorded.
+    /// The partition's deletion is recorded.
     NoSuchPartition,
 }
 
 fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
-        // One whose name is missing may be that topic: its deletion is not recorded. A deleted topic that comes back has no open
-        // transactions any more.
+        // An unnamed topic could be this one, and its deletion is not recorded. A restored soft-deleted topic
+        // has no open transactions.
         let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };
@@ -201,7 +201,7 @@ async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Ve
             }
         }
         Err(error) => {
-            debug!(me = coordinators.node.id, leader, %error, "markers of transactions cannot be sent for now");
+            debug!(me = coordinators.node.id, leader, %error, "cannot send transaction markers; retrying");
             if matches!(error, Unanswered::Lost(_)) {
                 told.lost = untold;
             }
@@ -245,8 +245,8 @@ fn marker_of(untold: &Untold) -> WritableTxnMarker {
 /// Kafka's error codes by partition.
 pub type Codes = HashMap<(Arc<str>, i32), i16>;
 
-/// Those partitions that need no further marker. One that has seen a newer epoch of the producer has none of its older
-/// transactions open.
+/// Returns the partitions that need no further marker. A partition that has seen a newer producer epoch has
+/// no open transaction of an older one.
 fn written(partitions: &Topics, codes: &Codes) -> Topics {
     let done = [0, ResponseError::InvalidProducerEpoch.code()];
     let mut written = Topics::new();
@@ -269,7 +269,7 @@ pub async fn write_all(coordinators: &Coordinators, marker: Marker, partitions: 
         async move {
             let written = write(coordinators, marker, &topic, index).await;
             if let Err(code) = written {
-                debug!(topic = &*topic, index, producer = marker.producer.id, ?code, "no marker written");
+                debug!(topic = &*topic, index, producer = marker.producer.id, %code, "cannot write a transaction marker");
             }
             ((topic, index), written.err().map_or(0, |error| error.code()))
         }
@@ -287,7 +287,7 @@ async fn write(
         coordinators.node.partition(topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
     partition.check_leads().map_err(|error| error.code)?;
     if topic == OFFSETS_TOPIC {
-        // Offsets count from the marker on: their coordinator writes it.
+        // The group coordinator writes this marker, because it makes the transaction's offsets take effect.
         let epoch = Some(marker.coordinator_epoch);
         partition.check_producer(marker.producer, epoch).map_err(|error| error.code)?;
         let end = coordinators.groups.ask_at(index, |coordinator, token, now_ms, effects| {

@@ -1,4 +1,4 @@
-//! Whether partitions led here are part of a transaction, as its coordinator says (KIP-890).
+//! Verifies or adds partitions in a transaction by asking its coordinator (KIP-890).
 
 use std::{
     sync::{Arc, Weak},
@@ -18,14 +18,14 @@ use tracing::debug;
 
 use super::{Codes, Coordinators, TRANSACTIONS_TOPIC, coordinator_of};
 
-/// The version in which other brokers are asked.
+/// Request version used between brokers.
 const ADD_PARTITIONS_VERSION: i16 = 5;
-/// How long an answer may take.
+/// Time limit for a response.
 const ANSWER: Duration = Duration::from_secs(5);
-/// A coordinator that dies has a successor after some tenths of a second, which is looked for here: a producer that is told to
-/// come again pauses, twice as long each time.
+/// Time limit for retries during a coordinator failover, which takes a few hundred milliseconds. The broker
+/// retries because a producer would back off exponentially.
 const SUCCESSOR: Duration = Duration::from_secs(1);
-/// Between two questions, where nothing is heard of the cluster meanwhile.
+/// Delay between attempts, unless the metadata changes first.
 const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// Partitions that a producer writes to for the first time in its transaction.
@@ -37,12 +37,12 @@ pub struct Membership {
     pub producer: Producer,
     /// The partitions.
     pub partitions: Topics,
-    /// In the first generation of the protocol the producer has told the coordinator itself.
+    /// The protocol generation. In the first, the producer has already added the partitions itself.
     pub generation: Generation,
 }
 
-/// Asks the coordinator whether partitions are part of a transaction, or has them be so. The answer is Kafka's error code
-/// of each. To ask twice does no harm: the producer's epoch decides each time.
+/// Verifies or adds the partitions of a transaction, and returns an error code for each. Retries are safe,
+/// because the producer epoch is checked every time.
 pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
     let deadline = Instant::now() + SUCCESSOR;
     let mut changes = coordinators.node.view_changes();
@@ -57,7 +57,8 @@ pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
     }
 }
 
-/// Whether an error lasts for a moment only: there is no coordinator yet, or it is not through with the last transaction.
+/// Returns whether an error is transient: the coordinator is unavailable or still completing the previous
+/// transaction.
 fn passes(code: i16) -> bool {
     let passing = [
         Error::CoordinatorNotAvailable,
@@ -113,7 +114,7 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
                 Ok(answer) if answer.error_code == 0 => codes(answer),
                 Ok(answer) => all(answer.error_code),
                 Err(error) => {
-                    debug!(me = coordinators.node.id, leader, %error, "a coordinator of transactions cannot be asked");
+                    debug!(me = coordinators.node.id, leader, %error, "request to the transaction coordinator failed");
                     all(Error::CoordinatorNotAvailable.code())
                 }
             }
@@ -161,7 +162,7 @@ mod tests {
         testing,
     };
 
-    /// A picture in which that broker coordinates all transactions.
+    /// Returns a view in which `leader` coordinates all transactions.
     fn coordinated_by(leader: i32, hosted: Hosted) -> View {
         let state = leads(4).state();
         let state = milena_crds::partition::PartitionState { leader: Some(leader), ..state.as_ref().clone() };
@@ -180,7 +181,7 @@ mod tests {
         View { image: Arc::new(image), hosted }
     }
 
-    /// Broker 0 coordinates from now on.
+    /// Returns a view in which broker 0 has become the coordinator.
     fn takes_over() -> View {
         let replica = Arc::new(leads(4));
         let mut hosted = Hosted::default();

@@ -1,4 +1,4 @@
-//! Transactions in partitions of a mirror, whose markers come from the source.
+//! Transactions in mirrored partitions, whose markers come from the source cluster.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -17,21 +17,21 @@ use tracing::warn;
 
 use super::{Coordinators, TRANSACTIONS_TOPIC};
 
-/// How often a log is looked at while the source's marker is awaited.
+/// Interval between checks for the source's marker.
 const MARKER_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long another broker may take to list its transactions.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The states in which a coordinator will still send markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// Tells the source of a mirror of partitions that a produce request adds to a transaction.
+/// Proxies to a mirror's source the partitions that a produce request adds to a transaction.
 pub trait PartitionRelay: Send + Sync {
-    /// Kafka's error code; none, at once or later, where this cluster alone decides.
+    /// Returns the source's error code. Either `None` means that this cluster alone decides.
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
-/// Waits until the source's marker has ended a producer's transaction in a mirrored partition, and is committed here. False
-/// once the partition follows the source no more: the marker has to be written after all.
+/// Waits until the source's marker has ended the producer's transaction and is committed here. Returns false
+/// if the partition stops being mirrored, in which case the caller must write the marker.
 pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -> bool {
     let mut marked_before = None;
     while partition.state().mirror.is_some() {
@@ -53,20 +53,20 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     false
 }
 
-/// Transactions that a cut without the source has left open in logs, and that no coordinator here knows.
+/// Transactions that a cutover without the source left open in logs, and that no local coordinator knows.
 #[derive(Default)]
 pub struct Orphans {
-    /// Partitions without any, each in a leader epoch.
+    /// Partitions that have no orphans, with the leader epoch in which they were checked.
     clean: HashSet<(PartitionKey, i32)>,
-    /// Partition and first offset of those that were found the last time.
+    /// Partition and first offset of each orphan found in the previous check.
     suspects: HashSet<(PartitionKey, i64)>,
-    /// Which brokers coordinated then.
+    /// State of the transaction topic at the previous check.
     coordinated_by: Option<Arc<Topic>>,
 }
 
 impl Orphans {
-    /// Aborts those in a mirror's partitions that this broker leads. A transaction has to be unknown twice, under the same
-    /// coordinators: one that has just been elected may not have loaded it yet.
+    /// Aborts orphans in the mirror's partitions that this broker leads. A transaction must be unknown in two
+    /// checks under the same coordinators, because a newly elected one may not have loaded it yet.
     pub async fn abort(&mut self, coordinators: &Coordinators, mirror: &str) {
         let view = coordinators.node.view();
         let mut open = Vec::new();
@@ -91,7 +91,7 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // This task may be dropped while it asks.
+        // Clear the marks before the await, because this task may be canceled there.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;
@@ -113,7 +113,7 @@ impl Orphans {
                 let (partition, producer) = (partition.name(), marker.producer.id);
                 warn!(
                     partition,
-                    producer, first, "a transaction that was open at the lost source is aborted"
+                    producer, first, "aborted a transaction that was open at the lost source cluster"
                 );
             }
         }
@@ -121,7 +121,8 @@ impl Orphans {
     }
 }
 
-/// The producer ids with a transaction that a coordinator of this cluster will end; none unless all of them answer.
+/// Returns the producer ids with a transaction that this cluster will complete, or `None` unless all
+/// coordinators respond.
 async fn open_producers(coordinators: &Coordinators, topic: Option<&Topic>) -> Option<BTreeSet<i64>> {
     let states = topic.into_iter().flat_map(|topic| &topic.partitions);
     let leaders: BTreeSet<i32> = states.map(|state| state.as_ref()?.leader).collect::<Option<_>>()?;

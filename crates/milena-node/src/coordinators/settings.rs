@@ -1,4 +1,4 @@
-//! The groups' settings, out of the broker's.
+//! Derives the group coordinator's config from the broker config.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use milena_coordinators::groups::{
 };
 use milena_crds::{settings, settings::group_times};
 
-/// The settings in force.
+/// Returns the group coordinator's config.
 pub fn of(config: &BrokerConfig) -> Config {
     Config {
         min_session_timeout_ms: int(config.group_min_session_timeout_ms),
@@ -35,14 +35,14 @@ pub fn of(config: &BrokerConfig) -> Config {
             .collect(),
         consumer_max_size: config.group_consumer_max_size,
         consumer_assignors: assignors(&config.group_consumer_assignors),
-        // The table of settings has the same names.
+        // The config table accepts the same names.
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
         share: share_settings(config),
         streams: streams_settings(config),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
-        // At least a second: the whole of the groups is looked at.
+        // At least a second, because each check scans all groups.
         offsets_retention_check_interval_ms: millis(config.offsets_retention_check).max(1_000),
         offset_commit_timeout_ms: millis(config.offsets_commit_timeout),
     }
@@ -101,7 +101,7 @@ fn share_settings(config: &BrokerConfig) -> share::Config {
     }
 }
 
-/// An empty list means all, as an empty text does in the table.
+/// Parses a list of assignor names. An empty list selects all, as in the config table.
 fn assignors(names: &str) -> Vec<Assignor> {
     let named: Vec<Assignor> = names.split(',').filter_map(|name| Assignor::by_name(name.trim())).collect();
     if named.is_empty() { Assignor::ALL.to_vec() } else { named }

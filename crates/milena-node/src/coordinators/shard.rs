@@ -20,24 +20,24 @@ use crate::memory::StateMemory;
 
 /// The coordinator of one partition, while this broker leads it.
 pub struct Shard<M: HostedMachine> {
-    /// The partition whose records it keeps.
+    /// The partition that stores the coordinator's records.
     pub partition: Arc<Partition>,
-    /// The leader epoch that this shard lives in.
+    /// The leader epoch that this shard belongs to.
     pub leader_epoch: i32,
     state: Mutex<State<M>>,
     /// Held while records are appended, so that they reach the log in the order of their ids.
     appending: Mutex<()>,
-    /// Whether its log could not be read when that was last tried.
+    /// Whether the last attempt to read the log failed.
     unreadable: AtomicBool,
-    /// Itself, for work that comes back to it.
+    /// Reference through which background work delivers its result.
     me: Weak<Shard<M>>,
-    /// Wakes the shard's task: something is due earlier, or an append has to be waited for.
+    /// Wakes the shard's task when a deadline moves earlier or an append awaits replication.
     wake: Notify,
-    /// Wakes the task that sends markers.
+    /// Wakes the task that sends markers or runs share jobs.
     pub news: Notify,
 }
 
-/// What the shard's lock guards. Nothing is read or written while it is held.
+/// The state under the shard's lock. No I/O happens while the lock is held.
 enum State<M> {
     Loading,
     Active(Box<Active<M>>),
@@ -48,13 +48,13 @@ struct Active<M> {
     machine: M,
     /// The part of its budget that `machine` uses.
     memory: StateMemory,
-    /// Writes that nobody has begun to append.
+    /// Writes that are waiting to be appended.
     outbox: VecDeque<Write>,
-    /// Whether those wait for more replicas to be in sync.
+    /// Whether the outbox is blocked until more replicas are in sync.
     is_held_up: bool,
     /// Writes that are appended, but not below the high watermark yet.
     unreplicated: VecDeque<Appended>,
-    /// Until when the shard's task sleeps.
+    /// Time at which the shard's task next wakes up.
     sleeps_until_ms: i64,
 }
 
@@ -66,7 +66,7 @@ struct Appended {
 }
 
 impl<M: HostedMachine> Shard<M> {
-    /// A shard whose log has not been read yet.
+    /// Creates a shard that is not loaded yet.
     pub fn new(partition: Arc<Partition>, leader_epoch: i32) -> Arc<Shard<M>> {
         Arc::new_cyclic(|me| Shard {
             partition,
@@ -80,7 +80,7 @@ impl<M: HostedMachine> Shard<M> {
         })
     }
 
-    /// Does what takes long in a thread of its own, and hands what comes of it to the state machine.
+    /// Runs `work` on a blocking thread and passes its result to the state machine through `done`.
     pub fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -90,13 +90,13 @@ impl<M: HostedMachine> Shard<M> {
         spawn_blocking(move || {
             let result = work();
             if let Some(shard) = me.upgrade() {
-                // Without its state no client waits for this.
+                // If the shard was unloaded, no client is waiting for the result.
                 let _ = shard.act(|machine, now_ms, effects| done(machine, result, now_ms, effects));
             }
         });
     }
 
-    /// Begins to serve; false if it was closed meanwhile.
+    /// Starts serving. Returns false if the shard was closed meanwhile.
     pub fn activate(&self, machine: M, effects: EffectsOf<M>) -> bool {
         let mut state = self.state.lock();
         if !matches!(*state, State::Loading) {
@@ -111,44 +111,44 @@ impl<M: HostedMachine> Shard<M> {
             sleeps_until_ms: i64::MIN,
         }));
         drop(state);
-        // What followed from loading is dealt with as if a request had caused it.
+        // Handle the effects of loading like those of a request.
         let _ = self.act(|_, _, out| *out = effects);
         true
     }
 
-    /// Notes that the log cannot be read.
+    /// Records that the log cannot be read.
     pub fn mark_unreadable(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the log could not be read when that was last tried.
+    /// Returns whether the last attempt to read the log failed.
     pub fn is_unreadable(&self) -> bool {
         self.unreadable.load(Ordering::Relaxed)
     }
 
-    /// Whether the log has been read, and the shard serves.
+    /// Returns whether the shard is loaded and serving.
     pub fn is_loaded(&self) -> bool {
         matches!(*self.state.lock(), State::Active(_))
     }
 
-    /// Whether it has stopped serving for good.
+    /// Returns whether the shard has stopped permanently.
     pub fn is_closed(&self) -> bool {
         matches!(*self.state.lock(), State::Closed)
     }
 
-    /// Whether this broker still leads the partition in this shard's leader epoch.
+    /// Returns whether this broker still leads the partition in this shard's leader epoch.
     pub fn is_current(&self) -> bool {
         self.partition.is_leader() && self.partition.state().leader_epoch == self.leader_epoch
     }
 
-    /// Stops serving. Clients that wait are told to look for the new coordinator. When this returns, the shard appends
-    /// nothing any more.
+    /// Stops serving and tells waiting clients to find the new coordinator. The shard appends nothing after
+    /// this returns.
     pub fn close(&self) {
         self.unload(State::Closed, Unavailable::Elsewhere);
         drop(self.appending.lock());
     }
 
-    /// Drops the state, sends everyone that waits away, and has the shard's task look what is next.
+    /// Drops the state, fails all waiting requests, and wakes the shard's task.
     fn unload(&self, next: State<M>, why: Unavailable) {
         let mut state = self.state.lock();
         if matches!(*state, State::Closed) {
@@ -164,7 +164,7 @@ impl<M: HostedMachine> Shard<M> {
         self.wake.notify_one();
     }
 
-    /// Looks at the coordinator; false while it is being loaded.
+    /// Calls `look` with the state machine. Returns false while the shard is loading.
     pub fn look(&self, look: impl FnOnce(&M)) -> bool {
         match &*self.state.lock() {
             State::Active(active) => look(&active.machine),
@@ -174,17 +174,17 @@ impl<M: HostedMachine> Shard<M> {
         true
     }
 
-    /// Puts other settings in force.
+    /// Applies a new config.
     pub fn set_config(&self, config: Arc<M::Config>) {
         if let State::Active(active) = &mut *self.state.lock() {
             active.machine.set_config(config);
         }
     }
 
-    /// Lets the coordinator do something, and does what follows from it.
+    /// Runs `action` on the state machine and carries out its effects.
     ///
     /// # Errors
-    /// The shard is closed, or is being loaded anew.
+    /// The shard is closed or reloading.
     pub fn act<T>(&self, action: impl FnOnce(&mut M, i64, &mut EffectsOf<M>) -> T) -> Result<T, Unavailable> {
         let (result, has_writes) =
             self.step(|active, now_ms, effects| action(&mut active.machine, now_ms, effects))?;
@@ -194,7 +194,8 @@ impl<M: HostedMachine> Shard<M> {
         Ok(result)
     }
 
-    /// One step under the lock; answers are given after it. Says, too, whether something waits to be written.
+    /// Runs `action` under the lock and sends replies after releasing it. Also returns whether writes are
+    /// pending.
     fn step<T>(
         &self,
         action: impl FnOnce(&mut Active<M>, i64, &mut EffectsOf<M>) -> T,
@@ -220,17 +221,17 @@ impl<M: HostedMachine> Shard<M> {
             result
         };
         for (token, response) in effects.replies {
-            // A client that has gone away needs no answer.
+            // The client may have disconnected.
             let _ = token.send(response);
         }
         M::happened(self, effects.events);
         if effects.is_unwritable {
-            self.refused("its format cannot hold it");
+            self.refused("the record cannot be encoded in the log format");
         }
         Ok(result)
     }
 
-    /// Appends what waits to be written. The thread that holds the lock appends for all.
+    /// Appends pending writes. The thread that holds the append lock appends for all others.
     fn write_queued_records(&self) {
         loop {
             let Some(appending) = self.appending.try_lock() else { return };
@@ -242,7 +243,7 @@ impl<M: HostedMachine> Shard<M> {
                 }
             }
             drop(appending);
-            // Another thread may have come between the last check and the release, and left its writes to this one.
+            // Another thread may have queued writes between the last check and the release of the lock.
             if !self.has_outbox() {
                 return;
             }
@@ -276,7 +277,7 @@ impl<M: HostedMachine> Shard<M> {
         });
     }
 
-    /// Too few replicas are in sync: these writes wait for more.
+    /// Requeues writes until enough replicas are in sync.
     fn hold_up(&self, writes: Vec<Write>) {
         if let State::Active(active) = &mut *self.state.lock() {
             writes.into_iter().rev().for_each(|write| active.outbox.push_front(write));
@@ -284,7 +285,7 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Appends what was held up, if enough replicas are in sync again.
+    /// Appends blocked writes if enough replicas are in sync again.
     pub fn go_on(&self) {
         match &mut *self.state.lock() {
             State::Active(active) if active.is_held_up && self.partition.has_enough_in_sync() => {
@@ -295,16 +296,16 @@ impl<M: HostedMachine> Shard<M> {
         self.write_queued_records();
     }
 
-    /// A record is not in the log, but its effects are in the state: that is dropped, to be loaded anew.
+    /// Drops the state for a reload, because it reflects a record that is not in the log.
     fn refused(&self, error: impl std::fmt::Display) {
         if !self.is_current() {
             return self.unload(State::Closed, Unavailable::Elsewhere);
         }
-        warn!(partition = %self.partition.name(), %error, "a record was refused; {} are loaded anew", M::SUBJECT);
+        warn!(partition = %self.partition.name(), %error, "coordinator append failed; reloading {}", M::SUBJECT);
         self.unload(State::Loading, Unavailable::NotAvailable);
     }
 
-    /// Looks after deadlines and replication until the shard is closed or has to be loaded anew.
+    /// Handles deadlines and replication until the shard is closed or must be reloaded.
     pub async fn run(&self) {
         loop {
             let Some((until_ms, waits_for)) = self.next_wait() else { return };
@@ -326,7 +327,7 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Until when to sleep, and what to wait for meanwhile; nothing without a state.
+    /// Returns the next deadline and the oldest unreplicated append, or `None` if the shard is not active.
     fn next_wait(&self) -> Option<(i64, Option<Produced>)> {
         match &mut *self.state.lock() {
             State::Active(active) => {
@@ -338,8 +339,8 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Ends when the high watermark has passed an append; never, if there is nothing to wait for or another broker may have
-    /// led: what becomes of the append is then known to the next coordinator alone.
+    /// Completes when the high watermark passes the append. Never completes if there is none or if another
+    /// broker may have led, because then only the next coordinator knows the outcome.
     async fn replicated(&self, waits_for: Option<Produced>) {
         let Some(produced) = waits_for else { return std::future::pending().await };
         if self.partition.replicated(&produced).await.is_err() {
@@ -349,12 +350,12 @@ impl<M: HostedMachine> Shard<M> {
 }
 
 impl<M: HostedMachine> Active<M> {
-    /// Whether something can be appended now.
+    /// Returns whether any write can be appended now.
     fn has_writes(&self) -> bool {
         !self.outbox.is_empty() && !self.is_held_up
     }
 
-    /// Tells the state machine of every write that is committed, in order. Of those of a deposed leader none is known to be.
+    /// Reports committed writes to the state machine in order. A deposed leader cannot confirm any.
     fn acknowledge(&mut self, committed: Option<i64>, now_ms: i64, effects: &mut EffectsOf<M>) {
         while let Some(appended) = self.unreplicated.front() {
             if committed.is_none_or(|end| appended.produced.last_offset >= end) {

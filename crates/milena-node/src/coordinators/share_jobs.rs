@@ -1,4 +1,4 @@
-//! Carries what share groups want done with their partitions' states to the share coordinators.
+//! Sends the state changes that share groups request to the share coordinators.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
 
-/// So many partitions of one group are under way to share coordinators at a time.
+/// Maximum number of concurrent share coordinator requests per group.
 pub const SHARE_PARTITIONS_AT_A_TIME: usize = 256;
 
-/// Runs the jobs of one coordinator as long as it serves.
+/// Runs a shard's jobs while it is active.
 pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
     let mut running = FuturesUnordered::new();
     loop {
@@ -24,7 +24,7 @@ pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordina
         running.extend(jobs.into_iter().map(|job| run_job(&coordinators, job)));
         tokio::select! {
             Some((job, failures)) = running.next(), if !running.is_empty() => {
-                // Without its state no client waits for this.
+                // If the shard was unloaded, no client is waiting for the result.
                 let _ = shard.act(|coordinator, now_ms, effects| {
                     show_topics(coordinator, &coordinators.node);
                     coordinator.share_job_done(&job, failures, now_ms, effects);
@@ -44,7 +44,7 @@ async fn run_job(coordinators: &Coordinators, job: Arc<StateJob>) -> (Arc<StateJ
     let failures: Failures = outcomes.into_iter().flatten().collect();
     if let Some(first) = failures.values().next() {
         let (group, partitions) = (&*job.group_id, failures.len());
-        warn!(group, partitions, "states of a share group were not changed: {}", first.message);
+        warn!(group, partitions, "cannot update share group state: {}", first.message);
     }
     (job, failures)
 }
@@ -60,7 +60,7 @@ async fn change_state(
         StateChange::Initialize(start_offset) => {
             coordinators.initialize_share_state(&key, job.state_epoch, start_offset).await.err()?
         }
-        // The state of a deleted topic has gone with it.
+        // The state of a deleted topic was deleted with it.
         StateChange::Delete => {
             let refusal = coordinators.delete_share_state(&key).await.err();
             refusal.filter(|refusal| refusal.code != ResponseError::UnknownTopicOrPartition)?

@@ -1,4 +1,4 @@
-//! The state of share partitions in `__share_group_state`, and the way to its coordinator from any broker.
+//! The share coordinator, which stores state in `__share_group_state`, and the routing of requests to it.
 
 mod remote;
 
@@ -23,17 +23,17 @@ use tracing::debug;
 use super::{Coordinators, HostedMachine, Shards, shard::Shard};
 use crate::topics;
 
-/// For so long a coordinator that moves or loads is asked again.
+/// Time limit for retries while a coordinator is moving or loading.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The first and the longest pause before it is.
+/// Initial and maximum delay between retries.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
-/// Most requests on their way to one broker: each takes a connection.
+/// Maximum number of concurrent requests to one broker. Each uses its own connection.
 const MAX_REQUESTS_PER_BROKER: usize = 32;
 
 /// All share partitions of a partition of `__share_group_state`.
 pub type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
 
-/// Turns to ask other brokers' share coordinators, by broker.
+/// Limits on concurrent requests to remote share coordinators, by broker.
 #[derive(Default)]
 pub struct Turns(Mutex<HashMap<i32, Arc<Semaphore>>>);
 
@@ -49,7 +49,7 @@ impl HostedMachine for ShareCoordinator {
         Config {
             updates_per_snapshot: config.share_state_updates_per_snapshot,
             write_timeout_ms: i64::try_from(config.share_state_write_timeout.as_millis()).unwrap_or(i64::MAX),
-            // At least a second: all share partitions are looked at.
+            // At least a second, because each pass scans all share partitions.
             prune_interval_ms: config.share_state_prune_interval_ms.max(1_000),
             cold_snapshot_interval_ms: config.share_state_cold_snapshot_interval_ms.max(1_000),
         }
@@ -61,7 +61,7 @@ impl HostedMachine for ShareCoordinator {
                 let partition = shard.partition.clone();
                 tokio::task::spawn_blocking(move || {
                     if let Err(error) = partition.delete_records(offset) {
-                        debug!(partition = partition.name(), %error, "not pruned this time");
+                        debug!(partition = partition.name(), %error, "cannot prune the share state log");
                     }
                 });
             }
@@ -69,7 +69,7 @@ impl HostedMachine for ShareCoordinator {
     }
 
     fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
-        // Topics that were deleted while no coordinator was loaded.
+        // Remove topics that were deleted while no coordinator was loaded.
         let image = coordinators.node.view().image.clone();
         let _ = shard.act(|coordinator, now_ms, effects| {
             coordinator.delete_topics(&|id| image.deleted.contains(&id), now_ms, effects);
@@ -79,7 +79,7 @@ impl HostedMachine for ShareCoordinator {
 }
 
 impl Coordinators {
-    /// Has a share partition begin anew: at an offset, or at -1 where `share.auto.offset.reset` is to decide.
+    /// Initializes a share partition at `start_offset`. With -1, `share.auto.offset.reset` decides.
     ///
     /// # Errors
     /// As [`Coordinators::ask_share_coordinator`].
@@ -92,7 +92,7 @@ impl Coordinators {
         self.ask_share_coordinator(key, &Request::Initialize { state_epoch, start_offset }).await.map(drop)
     }
 
-    /// Has a share partition forgotten.
+    /// Deletes the state of a share partition.
     ///
     /// # Errors
     /// As [`Coordinators::ask_share_coordinator`].
@@ -100,7 +100,7 @@ impl Coordinators {
         self.ask_share_coordinator(key, &Request::Delete).await.map(drop)
     }
 
-    /// Where a share partition stands.
+    /// Returns the state summary of a share partition.
     ///
     /// # Errors
     /// As [`Coordinators::ask_share_coordinator`].
@@ -108,10 +108,11 @@ impl Coordinators {
         Ok(self.ask_share_coordinator(key, &Request::Summarize).await?.summary)
     }
 
-    /// Asks the coordinator of a share partition, on whichever broker it is.
+    /// Sends a request to the coordinator of a share partition, whether local or remote.
     ///
     /// # Errors
-    /// Its refusal; COORDINATOR_NOT_AVAILABLE where none has answered for a while, and the request may yet be acted on.
+    /// The coordinator's error, or COORDINATOR_NOT_AVAILABLE after a timeout, in which case the request may
+    /// still take effect.
     pub async fn ask_share_coordinator(
         &self,
         key: &SharePartitionKey,
@@ -128,10 +129,10 @@ impl Coordinators {
         }
     }
 
-    /// Asks the coordinator of a share partition if it is on this broker.
+    /// Sends a request to the coordinator of a share partition, which must be local.
     ///
     /// # Errors
-    /// Its refusal, or NOT_COORDINATOR.
+    /// The coordinator's error, or NOT_COORDINATOR.
     pub async fn ask_share_coordinator_here(
         &self,
         key: &SharePartitionKey,
@@ -165,11 +166,11 @@ impl Coordinators {
         self.node.catch_up_unless(has_topic).await.map_err(|refusal| unavailable(refusal.message))?;
         if !has_topic(&self.node.view().image) {
             match request {
-                // In memory of its own, which the frequent requests need not carry.
+                // Boxed, so that the futures of frequent requests stay small.
                 Request::Initialize { .. } => {
                     Box::pin(topics::ensure(&self.node, SHARE_STATE_TOPIC))
                         .await
-                        .map_err(|why| unavailable(format!("{SHARE_STATE_TOPIC} cannot be made: {why}")))?
+                        .map_err(|why| unavailable(format!("{SHARE_STATE_TOPIC} cannot be created: {why}")))?
                 }
                 Request::Delete | Request::Summarize => return Ok(State::default()),
                 Request::Read { .. } | Request::Write(_) => {
@@ -189,7 +190,7 @@ impl Coordinators {
                     let _turn = turns.acquire().await;
                     remote::ask(&self.peers, leader, key, request).await
                 });
-                // A broker that has gone silent is not waited for once another one leads.
+                // Stop waiting for an unresponsive broker once another one leads.
                 let has_moved =
                     |view: &View| (view.image.leader(SHARE_STATE_TOPIC, index) != Some(leader)).then_some(());
                 tokio::select! {

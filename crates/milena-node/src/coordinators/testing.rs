@@ -42,14 +42,14 @@ pub(super) fn config() -> Arc<Config> {
     Arc::new(Config { min_session_timeout_ms: 1, initial_rebalance_delay_ms: 0, ..Config::default() })
 }
 
-/// A shard that serves, with its task.
+/// Returns an active shard whose task is running.
 pub async fn start(partition: &Arc<Partition>) -> Arc<Shard<GroupCoordinator>> {
     let shard = Shard::new(partition.clone(), partition.state().leader_epoch);
     begin(&shard).await;
     shard
 }
 
-/// Loads the shard and has its task run.
+/// Loads the shard and spawns its task.
 pub(super) async fn begin(shard: &Arc<Shard<GroupCoordinator>>) {
     let (coordinator, effects) = load(shard, config()).await.unwrap().unwrap();
     assert!(shard.activate(coordinator, effects));

@@ -178,7 +178,7 @@ async fn where_a_record_is_refused_the_state_is_what_the_log_has() {
     let partition = partition(&dir);
     let shard = start(&partition).await;
     commit(&shard, 0, 7).await.unwrap();
-    // An offset of a transaction that has ended by the time it comes to the log.
+    // Commit an offset in a transaction that ends before the record is appended.
     let asked = partition.guard(PRODUCER).unwrap();
     end_transaction(&partition);
     let (token, answer) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! The cluster's topics, as groups see them.
+//! Exposes the cluster's topics to the group coordinator.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use uuid::Uuid;
 use super::GroupCoordinator;
 use crate::node::Node;
 
-/// Shows a coordinator the topics that clients see now. Where it is the coordinator's lock that is held, no older picture
-/// can follow a newer one.
+/// Passes the current topics to a coordinator. Call it under the coordinator's lock, so that an older
+/// metadata image cannot follow a newer one.
 pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
-    // The coordinator keeps the picture: no other can have its address.
+    // The address identifies the image, because the coordinator keeps the image alive.
     coordinator.see_topics(Arc::as_ptr(&image).addr(), || Arc::new(Pictured(image)));
 }
 
@@ -36,7 +36,7 @@ impl Topics for Pictured {
         self.0.topic_by_id(id).map(|topic| topic.name.clone())
     }
 
-    /// Internal topics have to be asked for by name: `.*` does not mean the groups' own offsets.
+    /// Skips internal topics, which must be subscribed to by name: `.*` must not match `__consumer_offsets`.
     fn for_each_name(&self, each: &mut dyn FnMut(&str)) {
         self.0.topics.keys().filter(|name| !is_internal(name)).for_each(|name| each(name));
     }

@@ -1,4 +1,4 @@
-//! Transactional ids of the partitions of `__transaction_state` that this broker leads.
+//! Hosts the transaction coordinator on the partitions of `__transaction_state` that this broker leads.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use crate::memory::ClientState;
 /// The topic whose partitions hold the transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// Kafka and its likes count producer ids up from 0, and never get this far.
+/// Lowest producer id. Kafka and compatible systems count up from 0 and never reach it.
 const FIRST_PRODUCER_ID: i64 = 1 << 48;
 
-/// An unused producer id. It is drawn at random, so no broker has to ask another, not even one of a cluster that this one
-/// mirrors: none is handed out twice by any chance that matters.
+/// Returns an unused producer id. Ids are random, so brokers need no coordination, even with a mirrored
+/// cluster. The chance of a collision is negligible.
 pub fn new_producer_id() -> i64 {
     rand::random_range(FIRST_PRODUCER_ID..=i64::MAX)
 }
@@ -50,10 +50,10 @@ impl HostedMachine for TransactionCoordinator {
                         id = &*id,
                         producer = producer.id,
                         epoch = producer.epoch,
-                        "a transactional producer begins"
+                        "transactional producer initialized"
                     );
                 }
-                Event::TimedOut { id } => info!(id = &*id, "a transaction has timed out and is aborted"),
+                Event::TimedOut { id } => info!(id = &*id, "transaction timed out; aborting it"),
                 Event::MarkersDue => shard.news.notify_one(),
             }
         }

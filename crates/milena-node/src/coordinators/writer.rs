@@ -1,4 +1,4 @@
-//! From writes to batches in the log.
+//! Encodes coordinator writes as record batches and appends them.
 
 use std::collections::VecDeque;
 
@@ -8,13 +8,13 @@ use milena_coordinators::{Guard, InTransaction, Write};
 use milena_records::{BatchBuilder, RecordsError};
 use milena_replicas::{Partition, PartitionError, Produced};
 
-/// Writes that wait are appended together, up to about so many bytes.
+/// Approximate maximum size of a batch that combines pending writes, in bytes.
 const MAX_BATCH_BYTES: usize = 256 * 1024;
 
-/// Coordinators' batches have none.
+/// Sequence number of coordinator batches, which have none.
 const NO_SEQUENCE: i32 = -1;
 
-/// Takes the writes that go into the next batch; none if none wait. What is part of a transaction has its own.
+/// Takes the writes for the next batch, if any are pending. A transactional write gets a batch of its own.
 pub fn take(outbox: &mut VecDeque<Write>) -> Option<Vec<Write>> {
     let mut taken = vec![outbox.pop_front()?];
     let mut bytes = size(taken.first()?);
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    /// An offset that is committed within a transaction.
+    /// Returns the writes of a transactional offset commit.
     fn commit(guard: Guard) -> Vec<Write> {
         let mut effects = Effects::default();
         let mut coordinator = Replay::default().finish(Arc::new(Config::default()), 5, &mut effects);

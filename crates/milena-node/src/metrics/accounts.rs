@@ -1,7 +1,8 @@
-//! Who costs what: bytes of records by application, by topic, and by whether they crossed zones.
+//! Traffic accounting: record bytes by application, by topic, and by whether they crossed zones.
 //!
-//! Counting looks an account up in a book that nobody changes, and adds to an atomic. A new account makes a new book, which is rare:
-//! their number is bounded, and what finds no room is counted under [`OTHERS`].
+//! Counting looks up an account in an immutable table and adds to an atomic. Adding an account copies the
+//! table, which is rare because the number of accounts is bounded. Traffic beyond the bounds is counted under
+//! [`OTHERS`].
 
 use std::{
     collections::HashMap,
@@ -19,13 +20,13 @@ use prometheus_client::{
     metrics::MetricType,
 };
 
-/// The name under which applications, and topics of an application, are counted that have no account.
+/// Label value for applications and topics that have no account of their own.
 pub const OTHERS: &str = "(others)";
-/// Most applications with accounts of their own.
+/// Maximum number of applications with their own accounts.
 const MAX_APPLICATIONS: usize = 200;
-/// Most accounts of an application and a topic.
+/// Maximum number of (application, topic) accounts.
 const MAX_TOPIC_ACCOUNTS: usize = 500;
-/// So much of an application's name tells it from others.
+/// Length at which application names are truncated, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
 /// Which way records go.
@@ -56,20 +57,20 @@ const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
 #[derive(Debug)]
 pub struct Accounts(ArcSwap<Book>);
 
-/// What one account has.
+/// A snapshot of one account.
 #[derive(Debug)]
 pub struct Statement {
-    /// Login or client id.
+    /// Principal name or client id.
     pub application: Arc<str>,
-    /// None: the topics that have no account with this application.
+    /// The topic, or `None` for all topics of the application that have no account.
     pub topic: Option<Arc<str>>,
-    /// In the order of [`Direction`], and then of [`Crossing`].
+    /// Byte counts, indexed by [`Direction`] and then by [`Crossing`].
     pub bytes: [[u64; 3]; 2],
 }
 
 #[derive(Clone, Debug)]
 struct Book {
-    /// [`OTHERS`] is always among them.
+    /// Always contains [`OTHERS`].
     applications: HashMap<Arc<str>, Application>,
     topic_accounts: usize,
 }
@@ -83,7 +84,7 @@ struct Application {
 #[derive(Debug, Default)]
 struct Account {
     bytes: [[AtomicU64; 3]; 2],
-    /// Their sum when idle accounts were last looked for.
+    /// Total bytes at the last check for idle accounts.
     reviewed: AtomicU64,
 }
 
@@ -117,7 +118,7 @@ impl Accounts {
         }
     }
 
-    /// Where room is short, closes those of the smaller accounts that have had no bytes since the last call.
+    /// Closes small accounts that had no traffic since the last call, if the table is nearly full.
     pub fn close_idle(&self) {
         let book = self.0.load_full();
         let (mut applications, mut topics) = (Vec::new(), Vec::new());
@@ -146,7 +147,7 @@ impl Accounts {
         });
     }
 
-    /// All accounts, in no order.
+    /// Returns a snapshot of all accounts, unordered.
     pub fn statements(&self) -> Vec<Statement> {
         let mut statements = Vec::new();
         for (name, application) in &self.0.load().applications {
@@ -160,7 +161,7 @@ impl Accounts {
 }
 
 impl Book {
-    /// The account that counts this; none where there is room for a new one.
+    /// Returns the account for this traffic, or `None` if a new one should be created.
     fn find(&self, application: &str, topic: &str) -> Option<&Account> {
         let application = match self.applications.get(application) {
             Some(known) => known,
@@ -175,7 +176,7 @@ impl Book {
         self.applications.len() <= MAX_APPLICATIONS
     }
 
-    /// A book in which [`Book::find`] finds this.
+    /// Returns a copy in which [`Self::find`] succeeds for this application and topic.
     fn with_account(&self, application: &str, topic: &str) -> Book {
         let mut book = self.clone();
         let has_own = book.applications.contains_key(application) || book.has_room_for_application();
@@ -194,14 +195,15 @@ impl Account {
         self.bytes.each_ref().map(|counts| counts.each_ref().map(|count| count.load(Relaxed)))
     }
 
-    /// All its bytes, and whether they are as many as at the last review.
+    /// Returns the total bytes, and whether the total is unchanged since the last call.
     fn review(&self) -> (u64, bool) {
         let sum = self.read().into_iter().flatten().fold(0, u64::saturating_add);
         (sum, self.reviewed.swap(sum, Relaxed) == sum)
     }
 }
 
-/// How many accounts may be closed: none while a quarter of the room is free. The largest keep half of it.
+/// Returns how many accounts may be closed: none while a quarter of the capacity is free. The largest
+/// accounts keep half of it.
 fn surplus(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }
@@ -213,10 +215,10 @@ fn shortened(name: &str) -> &str {
 impl Collector for Accounts {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let help =
-            "Bytes of record batches from producers (in) and to consumers (out), by login or else client id.";
+            "Bytes of record batches from producers (in) and to consumers (out), by principal or else client id.";
         let mut family = encoder.encode_descriptor("application_bytes", help, None, MetricType::Counter)?;
         for Statement { application, topic, bytes } in self.statements() {
-            // These are there from the start, so that a sum over none of the traffic is 0 and not missing.
+            // Always export these series, so that a sum without traffic is 0 instead of missing.
             let is_always_shown = *application == *OTHERS && topic.is_none();
             let (application, topic) =
                 (super::escape_label(&application), topic.as_deref().unwrap_or(OTHERS));
@@ -265,7 +267,7 @@ mod tests {
         assert_eq!(statements.len(), 1 + MAX_APPLICATIONS + MAX_TOPIC_ACCOUNTS);
         assert_eq!(statements.iter().map(|one| one.bytes[0][1]).sum::<u64>(), 30_000);
         assert_eq!(of(&accounts, "a0", Some("t2")), Some(10));
-        assert_eq!(of(&accounts, "a199", None), Some(30), "its topics found no room");
+        assert_eq!(of(&accounts, "a199", None), Some(30), "its topics exceed the limit");
         assert_eq!(of(&accounts, OTHERS, None), Some(24_000));
     }
 

@@ -1,4 +1,4 @@
-//! How far mirrors are behind, and what goes to and from their sources.
+//! Lag and traffic metrics of mirrors.
 
 use milena_crds::mirror::Lag;
 use prometheus_client::{
@@ -7,7 +7,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Of the partitions that this broker leads.
+/// Mirror metrics of the partitions that this broker leads.
 #[derive(Default)]
 pub struct MirrorMetrics {
     lag_records: Family<OfTopic, Gauge>,
@@ -34,24 +34,24 @@ impl MirrorMetrics {
         for (name, help, family) in [
             (
                 "mirror_lag_records",
-                "Records that only the source has, of partitions led here",
+                "Records not yet mirrored from the source, for partitions led here",
                 &all.lag_records,
             ),
-            ("mirror_lag_seconds", "How long ago they had all that the source had", &all.lag_seconds),
+            ("mirror_lag_seconds", "Time since the partitions were last caught up with the source", &all.lag_seconds),
             ("mirror_stopped_partitions", "Partitions led here that cannot follow the source", &all.stopped),
         ] {
             registry.register(name, help, family.clone());
         }
         for (name, help, family) in [
             ("mirror_fetched_bytes", "Bytes of record batches fetched from the source", &all.fetched),
-            ("mirror_passed_on_bytes", "Bytes of producers' batches passed on to the source", &all.passed_on),
+            ("mirror_passed_on_bytes", "Bytes of produced batches proxied to the source", &all.passed_on),
         ] {
             registry.register(name, help, family.clone());
         }
         all
     }
 
-    /// Shows how a topic stands.
+    /// Updates the gauges of a topic.
     pub fn show(&self, mirror: &str, topic: &str, lag: Lag, stopped: i64) {
         let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
         self.lag_records.get_or_create(&labels).set(lag.records);
@@ -59,7 +59,7 @@ impl MirrorMetrics {
         self.stopped.get_or_create(&labels).set(stopped);
     }
 
-    /// Shows it no more.
+    /// Removes the gauges of a topic.
     pub fn hide(&self, mirror: &str, topic: &str) {
         let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
         for family in [&self.lag_records, &self.lag_seconds, &self.stopped] {
@@ -67,12 +67,12 @@ impl MirrorMetrics {
         }
     }
 
-    /// Counts what comes from a mirror's source.
+    /// Returns the counter of bytes fetched from a mirror's source.
     pub fn fetched_bytes(&self, mirror: &str) -> Counter {
         self.fetched.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
     }
 
-    /// Counts what goes there.
+    /// Returns the counter of bytes proxied to a mirror's source.
     pub fn passed_on_bytes(&self, mirror: &str) -> Counter {
         self.passed_on.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
     }

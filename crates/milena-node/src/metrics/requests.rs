@@ -1,4 +1,4 @@
-//! How many requests of each API come, and where they spend their time.
+//! Request counts and latencies by API and stage.
 
 use std::{
     sync::OnceLock,
@@ -11,18 +11,18 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// A part of a request's time.
+/// A stage of request handling.
 #[derive(Clone, Copy, Debug)]
 pub enum RequestStage {
     /// Read, and waiting for earlier requests of its connection or for memory.
     Queue,
-    /// Worked on by a thread: appending to logs, reading them, looking things up.
+    /// Running on a thread: appends, reads and lookups.
     Log,
     /// Produce: waiting for the in-sync replicas, or the disk.
     Replication,
     /// Other APIs: waiting for new records, the members of a group, a coordinator's log.
     Wait,
-    /// Its answer is written to the socket.
+    /// Writing the response to the socket.
     Answer,
 }
 
@@ -30,7 +30,7 @@ const STAGE_NAMES: [&str; 5] = ["queue", "log", "replication", "wait", "answer"]
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
-/// The figures of all APIs. A histogram is made when it is first needed: most APIs are never asked.
+/// Metrics of all APIs. Histograms are created on first use, because most APIs are never called.
 pub struct RequestMetrics {
     apis: Vec<ApiMetrics>,
     times: Family<Labels<1>, TimeHistogram>,
@@ -45,7 +45,7 @@ struct ApiMetrics {
     stage_times: [OnceLock<TimeHistogram>; STAGE_NAMES.len()],
 }
 
-/// The times of one request, from when its frame was read.
+/// Times the stages of one request, starting when its frame was read.
 pub struct RequestTimer {
     api_key: Option<i16>,
     read_at: Instant,
@@ -53,7 +53,7 @@ pub struct RequestTimer {
 }
 
 impl RequestTimer {
-    /// Begins with a frame that has just been read.
+    /// Starts timing a frame that has just been read.
     pub fn start(frame: &[u8]) -> RequestTimer {
         let now = Instant::now();
         RequestTimer {
@@ -74,7 +74,7 @@ impl RequestMetrics {
         registry.register("requests", "Requests, by API", counters.clone());
         registry.register(
             "request_duration_seconds",
-            "Time from a request to its answer, by API",
+            "Time from a request to its response, by API",
             times.clone(),
         );
         registry.register(
@@ -96,20 +96,20 @@ impl RequestMetrics {
         self.apis.iter().find(|api| Some(api.key) == key)
     }
 
-    /// One more request of that API.
+    /// Counts a request of the API `key`.
     pub fn count(&self, key: i16) {
         if let Some(api) = self.of_api(Some(key)) {
             api.requests.inc();
         }
     }
 
-    /// A stage of a request ends now, and the next begins.
+    /// Ends `stage` now and starts the next stage.
     pub fn end_stage(&self, timer: &mut RequestTimer, stage: RequestStage) {
         let took = timer.stage_began.elapsed();
         self.add_stage(timer, stage, took);
     }
 
-    /// So much of the time since the last stage belongs to this one.
+    /// Attributes `took` of the time since the previous stage to `stage`.
     pub fn add_stage(&self, timer: &mut RequestTimer, stage: RequestStage, took: Duration) {
         timer.stage_began += took;
         let Some(api) = self.of_api(timer.api_key) else { return };
@@ -118,7 +118,7 @@ impl RequestMetrics {
             .observe(took);
     }
 
-    /// The answer to a request is written.
+    /// Records the total time once the response is written.
     pub fn end_request(&self, mut timer: RequestTimer) {
         self.end_stage(&mut timer, RequestStage::Answer);
         if let Some(api) = self.of_api(timer.api_key) {

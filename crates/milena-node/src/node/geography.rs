@@ -6,19 +6,19 @@ use milena_control::cluster::{ClientZones, ClusterImage};
 
 use crate::metrics::Crossing;
 
-/// What a picture of the cluster says of zones.
+/// Zone information derived from a metadata image.
 #[derive(Debug, Default)]
 pub struct Geography {
-    /// Those of clients.
+    /// Zones of clients.
     pub clients: Arc<ClientZones>,
-    /// That of this broker.
+    /// Zone of this broker.
     pub own: Option<Arc<str>>,
-    /// Those that have brokers, sorted. A zone's place here is its number.
+    /// Zones that have brokers, sorted. A zone's index is its number.
     pub with_brokers: Vec<Arc<str>>,
 }
 
 impl Geography {
-    /// As that broker sees it.
+    /// Derives the zones from the perspective of `broker`.
     pub fn of(image: &ClusterImage, broker: i32) -> Geography {
         let racks: BTreeSet<&Arc<str>> = image.brokers.values().filter_map(|one| one.rack.as_ref()).collect();
         Geography {
@@ -28,7 +28,7 @@ impl Geography {
         }
     }
 
-    /// Whether bytes between this broker and a client in that zone leave it.
+    /// Returns whether traffic between this broker and a client in `zone` crosses zones.
     pub fn crossing(&self, zone: Option<&str>) -> Crossing {
         match zone.zip(self.own.as_deref()) {
             Some((zone, own)) if zone == own => Crossing::No,
@@ -37,7 +37,7 @@ impl Geography {
         }
     }
 
-    /// The number of a zone that has brokers.
+    /// Returns the number of a zone that has brokers.
     pub fn number_of(&self, zone: &str) -> Option<usize> {
         self.with_brokers.iter().position(|one| **one == *zone)
     }

@@ -1,4 +1,4 @@
-//! Asks another broker by requests of Kafka's protocol.
+//! Sends Kafka protocol requests to other brokers.
 
 use std::{collections::HashMap, io, time::Duration};
 
@@ -13,26 +13,26 @@ use tokio::time::timeout;
 
 use super::{Peers, frame, frame::Frames, identity::encrypts, probe::reach};
 
-/// Connections to other brokers, on which nothing is asked just now.
+/// Idle connections to other brokers.
 #[derive(Default)]
 pub struct Callers(Mutex<HashMap<i32, Vec<Caller>>>);
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
     /// Nothing was sent.
-    #[error("it cannot be reached: {0}")]
+    #[error("the broker cannot be reached: {0}")]
     NotSent(io::Error),
     /// The request may have been acted on, or may yet be.
-    #[error("it does not answer: {0}")]
+    #[error("the broker did not respond: {0}")]
     Lost(io::Error),
 }
 
 impl Peers {
-    /// Asks another broker.
+    /// Sends a request to broker `other` and waits up to `patience` for the response.
     ///
     /// # Errors
-    /// There is no answer.
+    /// The broker is unreachable or did not respond.
     pub async fn ask<R: Request>(
         &self,
         other: i32,
@@ -46,10 +46,10 @@ impl Peers {
         Ok(answer)
     }
 
-    /// Asks another broker by a frame that is not Kafka's. Both frames are without their lengths.
+    /// Sends a non-Kafka frame to broker `other`. Neither frame includes its length prefix.
     ///
     /// # Errors
-    /// There is no answer.
+    /// The broker is unreachable or did not respond.
     pub async fn ask_frame(&self, other: i32, frame: Bytes, patience: Duration) -> Result<Bytes, Unanswered> {
         let mut caller = self.caller(other).await?;
         let answer = caller.exchange(frame, patience).await.map_err(Unanswered::Lost)?;
@@ -77,7 +77,7 @@ impl Callers {
     }
 }
 
-/// A connection on which one request is answered after the other.
+/// A connection that carries one request at a time.
 struct Caller {
     connection: Connection,
     frames: Frames,
@@ -99,10 +99,10 @@ impl Caller {
         })
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
-    /// None came: the request may have been acted on, and the connection is of no more use.
+    /// No response arrived. The request may have taken effect, and the connection is unusable.
     async fn ask<R: Request>(
         &mut self,
         version: i16,
@@ -121,7 +121,7 @@ impl Caller {
         let mut answer = self.exchange(bytes.freeze(), patience).await?;
         let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
         if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the answer to another request"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "response has an unexpected correlation id"));
         }
         R::Response::decode(&mut answer, version).map_err(io::Error::other)
     }

@@ -1,4 +1,4 @@
-//! The follower's side of an exchange: one leader, all partitions that are followed from it.
+//! The follower side of a replication session, covering all partitions followed from one leader.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -30,25 +30,25 @@ use super::{
     wire::{Ask, Asks, Hello, Welcome},
 };
 
-/// A leader that says nothing for so long is called anew; it gives signs of life every half second.
+/// Time without a frame after which the follower reconnects. The leader sends a heartbeat every 500 ms.
 const SILENCE: Duration = Duration::from_secs(5);
-/// Between two tries to reach a leader: at first, and at most.
+/// Backoff between connection attempts.
 const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
     .with_max_delay(Duration::from_millis(500))
     .without_max_times();
-/// What failed is tried again after so long.
+/// Delay before a failed partition is fetched again.
 const FAILED_APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A leader hears from a follower this often at least: it answers signs of life, too.
+/// Minimum interval between heartbeats, which the follower sends in reply to the leader's.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(400);
-/// Most partitions that one frame asks for.
+/// Maximum number of partition requests per frame.
 const ASKS: u32 = 8_192;
 
-/// What a fetcher is told.
+/// A command for a fetcher.
 pub enum Command {
-    /// That partition is to be followed from this leader, in the epoch that it knows.
+    /// Follow the partition from this leader, in the replica's current leader epoch.
     Follow(Arc<Partition>),
-    /// That partition is no longer followed; the leader that takes its place, where there is one.
+    /// Stop following the partition. Includes the new leader, if known.
     Leave(Uuid, i32, Option<Successor>),
 }
 
@@ -59,46 +59,46 @@ pub struct Fetcher {
     numbers: HashMap<(Uuid, i32), u32>,
     followed: HashMap<u32, Followed>,
     next: u32,
-    /// To be asked for.
+    /// Slots that need a fetch request.
     due: Vec<u32>,
-    /// Numbers whose partition the leader need not serve any more, with its new leader.
+    /// Slots that the leader can stop serving, each with the new leader.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader understands that others lead. It may not have heard of it: one that is cut off from the API
-    /// server alone goes on leading, and clients wait for it.
+    /// Whether the leader accepts reports of a new leader. It needs them if it alone is cut off from the API
+    /// server, because it would keep leading while clients wait.
     hears_of_successors: bool,
-    /// Whether it understands that a replica copies its whole log anew.
+    /// Whether the leader accepts reports that a replica is copying its whole log.
     hears_of_copies: bool,
     failed: HashSet<u32>,
-    /// Partitions whose leader is to be told that they cannot append.
+    /// Slots whose append failure must be reported to the leader.
     stuck: Vec<u32>,
-    /// When the leader was told anything last.
+    /// Time of the last frame sent to the leader.
     spoke_at: Instant,
-    /// Partitions whose disk has to have what was taken before they ask for more (`flush.messages`).
+    /// Slots that must be flushed before they fetch more (`flush.messages`).
     flushing: HashSet<u32>,
     /// Partitions that are throttled and have to wait.
     held: HashSet<u32>,
-    /// Woken when a disk has it.
+    /// Woken when a flush completes.
     flushed: Arc<Waiter>,
 }
 
 struct Followed {
     partition: Arc<Partition>,
     asked: Option<FollowerFetch>,
-    /// Records came before those that lie between had been taken: the leader has to be asked as if for the first time.
+    /// Whether records arrived after a gap, so that the slot must be reset on the leader.
     anew: bool,
 }
 
-/// Why an exchange has ended in order.
+/// Why a session ended without an error.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
     /// Nothing is followed from this leader.
     Idle,
-    /// The broker stops.
+    /// The broker is shutting down.
     Stopped,
 }
 
 impl Fetcher {
-    /// Follows nothing yet.
+    /// Creates a fetcher with no partitions.
     pub fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
         Fetcher {
             peers,
@@ -135,7 +135,7 @@ impl Fetcher {
                 Ok(Ended::Idle) => continue,
                 Err(error) => {
                     note_hang_up(&self.peers, self.leader, error.kind());
-                    debug!(me = self.peers.node.id, leader = self.leader, %error, "not following for now")
+                    debug!(me = self.peers.node.id, leader = self.leader, %error, "replication connection failed; reconnecting")
                 }
             }
             if begun.elapsed() > FAILED_APPEND_RETRY_DELAY {
@@ -147,8 +147,8 @@ impl Fetcher {
         }
     }
 
-    /// Waits before the leader is called again, or until another partition is to be followed from it, or none any more. One
-    /// that leaves is no reason to call at once: thousands leave a leader that is gone. False: the broker stops.
+    /// Waits before reconnecting, until a partition is added or none is left. A removed partition does not
+    /// end the wait, because thousands leave a dead leader. Returns false at shutdown.
     async fn pause(&mut self, pause: Duration, commands: &mut UnboundedReceiver<Command>) -> bool {
         let until = Instant::now() + pause;
         while !self.followed.is_empty() {
@@ -195,7 +195,7 @@ impl Fetcher {
         }
     }
 
-    /// One connection, from the first word to the last.
+    /// Connects to the leader and runs one session.
     async fn exchange(&mut self, commands: &mut UnboundedReceiver<Command>) -> io::Result<Ended> {
         let connection = reach(&self.peers, self.leader).await?;
         let mut frames = Frames::new(self.peers.node.config().max_frame_bytes);
@@ -209,12 +209,12 @@ impl Fetcher {
         self.hears_of_successors = welcome.hears_of_successors();
         self.hears_of_copies = welcome.hears_of_copies();
         if welcome.leader != self.leader {
-            let text = format!("broker {} is where broker {} should be", welcome.leader, self.leader);
+            let text = format!("found broker {} at the address of broker {}", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
         }
         self.peers.replication.health.lock().on_answer(self.leader);
-        info!(me = self.peers.node.id, leader = self.leader, partitions = self.followed.len(), "following");
-        // The leader knows nothing yet: all is asked for.
+        info!(me = self.peers.node.id, leader = self.leader, partitions = self.followed.len(), "following the leader");
+        // A new session has no state on the leader, so request every partition.
         self.left.clear();
         self.stuck.clear();
         self.due = self.followed.keys().copied().collect();
@@ -225,8 +225,8 @@ impl Fetcher {
         let replaced = OptionFuture::from(key.map(|key| until_replaced(&broker, leader, key)));
         tokio::select! {
             ended = self.run_exchange(commands, &mut frames, &connection) => ended,
-            Some(()) = replaced => Err(io::Error::other("another process has taken the leader's place")),
-            Some(()) = encrypted => Err(io::Error::other("records are to be encrypted from now on")),
+            Some(()) = replaced => Err(io::Error::other("the leader's process was replaced")),
+            Some(()) = encrypted => Err(io::Error::other("reconnecting because replication now requires encryption")),
         }
     }
 
@@ -272,7 +272,7 @@ impl Fetcher {
         }
     }
 
-    /// Asks for all that is due.
+    /// Sends all pending partition requests.
     async fn send_asks(&mut self, connection: &Connection) -> io::Result<()> {
         let mut asks = Asks::default();
         for (number, successor) in std::mem::take(&mut self.left) {
@@ -328,7 +328,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Takes in what the leader says; of how many partitions.
+    /// Applies a frame from the leader and returns the number of partitions in it.
     fn apply_answers(&mut self, frame: Bytes) -> io::Result<usize> {
         let all = wire::decode_answers(frame).map_err(super::session::invalid)?;
         let count = all.len();
@@ -341,7 +341,7 @@ impl Fetcher {
                 let is_ahead = |asked: FollowerFetch| {
                     asked.leader_epoch == told.leader_epoch && asked.offset < told.offset
                 };
-                // What was between is not there: the leader does not know that.
+                // The leader does not know that the records before these are missing here.
                 if !told.records.is_empty() && one.asked.is_some_and(is_ahead) {
                     one.anew = true;
                     if !self.failed.contains(&told.slot) {
@@ -371,7 +371,8 @@ impl Fetcher {
     }
 }
 
-/// Whether what is taken of this partition is counted: the topic says so, and it is not in sync (KIP-73).
+/// Returns whether the follower throttle applies: the topic lists this replica, and it is out of sync
+/// (KIP-73).
 fn is_throttled(partition: &Partition) -> bool {
     let me = partition.member().broker;
     partition.config().throttled_followers.has(partition.index, me) && partition.state().in_isr(me).is_none()

@@ -1,6 +1,6 @@
-//! Brokers of the first release know no port of their own and have no keys. While a cluster is rolled from it, or back to it,
-//! they are served on the port of Kafka's clients as they are used to: each at the address that its own Lease names, and no
-//! longer than it runs that release.
+//! Compatibility with brokers of the first release, which have no internal port and no keys. During a rolling
+//! upgrade or downgrade they replicate through the client port. A broker is accepted only from the address in
+//! its Lease, and only while it runs that release.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -11,13 +11,13 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{Peers, session, session::invalid, wire::Hello};
 
-/// The Lease of a broker that has just started may be on its way.
+/// Maximum wait for the Lease of a broker that has just started.
 const LEASE_ARRIVES: Duration = Duration::from_secs(2);
 
-/// Serves a connection on the clients' port whose first frame said that a follower calls.
+/// Serves a follower that opened a replication session on the client port.
 ///
 /// # Errors
-/// No broker of the first release is at that address, or what ended the exchange.
+/// No first-release broker has that address, or the session failed.
 pub async fn serve_first_release(
     connection: Connection,
     hello: Bytes,
@@ -29,7 +29,7 @@ pub async fn serve_first_release(
     let mut images = peers.node.control.image();
     let is_there = images.wait_for(|image| image.is_first_release_at(follower, from));
     if !matches!(timeout(LEASE_ARRIVES, is_there).await, Ok(Ok(_))) {
-        let text = format!("it speaks as broker {follower}, whose Lease does not say that it speaks here");
+        let text = format!("the peer claims to be broker {follower}, whose Lease does not allow replication on the client port");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let id = peers.node.id;
@@ -39,8 +39,8 @@ pub async fn serve_first_release(
     }
 }
 
-/// The question in a frame that came by the clients' port, where an operator of the first release works: it can ask nowhere
-/// else.
+/// Decodes an operator request on the client port while a first-release operator is running, because it can
+/// use no other port.
 pub fn question_of_first_release(peers: &Peers, frame: &[u8]) -> Option<io::Result<Request>> {
     let question = Request::decode(frame)?;
     let works = peers.node.control.image().borrow().has_first_operator();

@@ -1,14 +1,14 @@
-//! Frames of an exchange between brokers: a length of four bytes, then that many.
+//! Frames between brokers: a 4-byte length followed by the payload.
 
 use std::io;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use milena_net::Connection;
 
-/// Reserved at once for a frame whose length is known; a longer one makes the buffer grow as it arrives.
+/// Bytes reserved up front for a frame. For a longer frame, the buffer grows as data arrives.
 const TRUSTED: usize = 1024 * 1024;
 
-/// Reads frames; dropping a read half way loses nothing.
+/// A cancel-safe frame reader.
 #[derive(Debug)]
 pub struct Frames {
     buffer: BytesMut,
@@ -16,22 +16,22 @@ pub struct Frames {
 }
 
 impl Frames {
-    /// A reader of frames of at most `limit` bytes.
+    /// Creates a reader for frames of at most `limit` bytes.
     pub fn new(limit: usize) -> Frames {
         Frames { buffer: BytesMut::new(), limit }
     }
 
-    /// Lets the buffer go, which is kept for the next frame otherwise: an idle exchange holds none.
+    /// Frees the buffer if it is empty, so that an idle session holds no memory.
     pub fn let_go(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
     }
 
-    /// The next frame. Its memory serves for later ones once it is dropped.
+    /// Reads the next frame. Its memory is reused once it is dropped.
     ///
     /// # Errors
-    /// `UnexpectedEof` where the other side has closed, `InvalidData` for a length beyond the limit.
+    /// `UnexpectedEof` if the peer closed the connection, or `InvalidData` if the length exceeds the limit.
     pub async fn next(&mut self, connection: &Connection) -> io::Result<Bytes> {
         loop {
             let missing = match self.buffer.first_chunk::<4>() {
@@ -96,7 +96,8 @@ mod tests {
                 frames.put_u32(u32::try_from(frame.len()).unwrap());
                 frames.put_slice(frame);
             }
-            // Byte by byte at first, the last one on its own, too: the reader does not wait for more than there will be.
+            // Send the first bytes and the last byte one at a time: the reader must not wait for more than
+            // will come.
             let (first, rest) = frames.split_at(20);
             let (middle, last) = rest.split_at(rest.len() - 1);
             for byte in first {
@@ -104,11 +105,11 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             write_plain(&one, middle).await;
-            // The clock goes on only when the other side has read all of it and waits.
+            // The paused clock advances only once the reader has consumed everything and is waiting.
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             write_plain(&one, last).await;
             write(&one, &["ab".into(), "cdef".into()]).await.unwrap();
-            // Too long: how much of it is sent before the other side hangs up is not said.
+            // This frame is too long, so the reader may disconnect at any point.
             let _ = write(&one, &[Bytes::from(vec![0; 4_000_000])]).await;
         });
         let mut frames = Frames::new(3_000_000);

@@ -1,6 +1,6 @@
-//! One record of each other broker, and what follows from it: for leaders, which take the dead out of the in-sync replicas,
-//! and for clients, which ask for the next leader. It is told what happened and when, and asks nothing itself: see
-//! `probe`. All of it is a hint; what is done about it is compare-and-swap (rules 1 and 9).
+//! Tracks the health of other brokers. Leaders use it to remove dead brokers from the ISR, and metadata
+//! requests use it to wait for the next leader. It only receives events and does no I/O: see `probe`. All of
+//! it is a hint, and every resulting change is a compare-and-swap (rules 1 and 9).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,65 +13,70 @@ use milena_crds::partition::{Offline, PartitionKey};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
-/// A follower that was heard and fell silent may be unheard of for so long by a new leader. Others have to find it first.
+/// Time that a new leader waits for a follower that was connected and fell silent. Other followers get
+/// longer, because they must find the leader first.
 const FELL_SILENT_MS: i64 = 1_000;
 
-/// An operator takes the dead out of the in-sync replicas with its elections, all partitions of an object with one write
-/// (rule 7). Leaders do it themselves only where that has not come after so long.
+/// Time that leaders leave to the operator to remove a dead broker from ISRs. The operator does so along with
+/// its elections, in one write per object (rule 7).
 const OPERATOR_FIRST: Duration = Duration::from_secs(1);
 
-/// Or so long after all that the dead broker led has other leaders: what the operator left then, it left for good, because a
-/// leader did not answer it in time. Until it is done every record for acks=all waits.
+/// The shorter wait once all of the dead broker's partitions have new leaders. The operator will not remove
+/// the remaining entries, because a leader did not respond to it in time. `acks=all` writes block until they
+/// are removed.
 const ELECTED: Duration = Duration::from_millis(50);
 
-/// A process that dies closes all its connections; its clients ask other brokers within a millisecond for the next leader, mostly
-/// before others are elected, and librdkafka, told of the old leader or of none, asks again only after a second. So such a
-/// question is answered by the next leader: it waits for so long at most, from when the old one hung up.
+/// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
+/// clients query other brokers within a millisecond, usually before the election. If librdkafka gets the old
+/// leader or none, it asks again only after a second.
 const ELECTION: Duration = Duration::from_millis(500);
 
-/// Clients are told that a broker leads nothing for so long after it refused a connection. Then the picture counts again.
+/// Time after a refused connection during which clients are told that the broker leads nothing. Then the
+/// metadata image applies again.
 const LEADS_NOTHING: Duration = Duration::from_millis(250);
 
-/// A broker that is down is listed among the others for so long yet: mostly it is back soon. librdkafka drops what it knows
-/// of one that is not listed, the new leaders of its partitions with it where it learns of both at once, and asks a second
-/// later: so this is longer than the second after which it asks anew, having asked before anybody knew of the death. And a client
-/// that asked just then, and knows only the others, has no broker left to ask when these go. Kafka takes 9 s to notice at all,
-/// but kafka-python has an error for its application where it finds several listed brokers down. Refused connections are half a
-/// second apart at most: one that hangs up after this time went away anew.
+/// Time for which a broker that is down stays in metadata responses, because it usually returns soon.
+///
+/// librdkafka drops its state for an unlisted broker, including new leaders that it learns in the same
+/// response, and asks again a second later. So this must exceed that second. A client that knows only the
+/// other brokers would also have none left if those went down. Kafka takes 9 s to notice a death, but
+/// kafka-python raises an error if several listed brokers are down.
+///
+/// Reconnection attempts are at most 500 ms apart, so a disconnect after this time is a new outage.
 const LISTED: Duration = Duration::from_millis(1_500);
 
-/// What is known of all other brokers.
+/// The health of all other brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     brokers: BTreeMap<i32, Record>,
     silence: Option<Silence>,
-    /// Silent followers stay in sync for now, for one of them is to lead.
+    /// Whether silent followers stay in the ISR for now, because one of them should become the leader.
     pub keeps_silent: bool,
 }
 
-/// What is known of one broker.
+/// The health of one broker.
 #[derive(Clone, Debug, Default)]
 struct Record {
     lease: Lease,
-    /// When its Lease expired; none while it is renewed, and where it never was.
+    /// When the Lease expired. `None` while it is renewed, or if it never was.
     expired_at: Option<Instant>,
     /// The broker ended a connection, or refused one, and has not been reached since.
     hung_up: Option<HungUp>,
-    /// The broker's connection has ended and its port refuses: it has no process, until it calls again.
+    /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
     /// The broker has no process, or no Lease.
     death: Option<Death>,
     heard: Heard,
 }
 
-/// A broker's Lease, as the picture of the cluster has it.
+/// The state of a broker's Lease in the metadata image.
 #[derive(Clone, Debug, Default)]
 enum Lease {
-    /// The picture does not have that broker.
+    /// The image does not contain the broker.
     #[default]
     Unknown,
     Expired,
-    /// The Lease is renewed, and names what the broker cannot serve.
+    /// The Lease is current. Holds the broker's offline partitions.
     Renewed(Arc<Offline>),
 }
 
@@ -90,11 +95,11 @@ enum Death {
     DueHere,
 }
 
-/// How long nothing came from a follower, in rounds that this broker itself was awake for: one that slept has not listened.
+/// A follower's silence, counted in ticks so that a pause of this broker does not count against the follower.
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
     silent_rounds: u32,
-    /// Something came, and it has not hung up since.
+    /// Whether the follower has sent a frame and not disconnected since.
     once: bool,
 }
 
@@ -107,7 +112,7 @@ struct Silence {
 }
 
 impl Health {
-    /// There is a new picture of the cluster.
+    /// Handles a new metadata image.
     pub fn on_picture(&mut self, image: &ClusterImage, now: Instant) {
         for id in image.brokers.keys().filter(|id| !self.brokers.contains_key(id)).collect::<Vec<_>>() {
             self.brokers.insert(*id, Record::default());
@@ -129,7 +134,7 @@ impl Health {
         }
     }
 
-    /// A follower calls. Answers whether it was taken for dead.
+    /// Handles a follower's connection. Returns whether it was considered dead.
     pub fn on_call(&mut self, broker: i32, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
@@ -138,30 +143,30 @@ impl Health {
         was_dead
     }
 
-    /// A leader was reached.
+    /// Handles a successful connection to a leader.
     pub fn on_answer(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().hung_up = None;
     }
 
-    /// Something came from a follower.
+    /// Handles a frame from a follower.
     pub fn on_heard(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard = Heard { silent_rounds: 0, once: true };
     }
 
-    /// A follower ended its exchange: that is not silence.
+    /// Handles a follower closing its session, which does not count as falling silent.
     pub fn on_goodbye(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard.once = false;
     }
 
-    /// A broker ended a connection as a process does that dies, or refused one.
+    /// Handles a refused connection, or one that closed as if the broker's process had died.
     pub fn on_hang_up(&mut self, broker: i32, now: Instant) {
         let record = self.brokers.entry(broker).or_default();
         let known = record.hung_up.filter(|known| now.duration_since(known.last) < LISTED);
         record.hung_up = Some(HungUp { first: known.map_or(now, |known| known.first), last: now });
     }
 
-    /// A follower's port refuses, and no connection of it is left. Answers whether that is new. `image`: the picture of the
-    /// cluster at that time.
+    /// Handles a follower that has no session left and whose port refuses connections. Returns whether this
+    /// is new. `image` is the current metadata image.
     pub fn on_no_process(&mut self, broker: i32, image: &ClusterImage, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         let is_new = !std::mem::replace(&mut record.has_no_process, true);
@@ -170,8 +175,8 @@ impl Health {
         is_new
     }
 
-    /// A round of that length has gone by, in which these followers had reason to call. One that says nothing for `silence`
-    /// is silent; for all others that time begins anew once they have reason to.
+    /// Handles a tick of length `round`. An `expected` follower that sends nothing for `silence` becomes
+    /// silent. The timers of all other brokers are reset.
     pub fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
         for broker in expected {
             let heard = &mut self.brokers.entry(*broker).or_default().heard;
@@ -187,7 +192,7 @@ impl Health {
         });
     }
 
-    /// Time has gone by: what the operator has not done until now is due here.
+    /// Takes over the ISR removals that the operator has not made by `now`.
     pub fn on_time(&mut self, now: Instant) {
         for record in self.brokers.values_mut() {
             if matches!(record.death, Some(Death::LeftToOperator(until)) if until <= now) {
@@ -196,7 +201,7 @@ impl Health {
         }
     }
 
-    /// When the next death is no longer left to the operator.
+    /// Returns the next time at which this broker takes over an ISR removal from the operator.
     pub fn next_due(&self) -> Option<Instant> {
         let until = |record: &Record| match record.death {
             Some(Death::LeftToOperator(until)) => Some(until),
@@ -205,7 +210,7 @@ impl Health {
         self.brokers.values().filter_map(until).min()
     }
 
-    /// What a leader believes of a broker, for a partition.
+    /// Returns the health of a broker as a follower of the partition `key`.
     pub fn belief(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match (&record.lease, record.death) {
@@ -228,8 +233,8 @@ impl Health {
         }
     }
 
-    /// Whether leaders have to take any broker out: one that is dead and no longer left to the operator, or one that cannot
-    /// serve something.
+    /// Returns whether leaders must remove any broker from an ISR: it is dead and no longer left to the
+    /// operator, or it has offline partitions.
     pub fn has_losses(&self) -> bool {
         self.brokers.values().any(|record| {
             record.death == Some(Death::DueHere)
@@ -237,7 +242,7 @@ impl Health {
         })
     }
 
-    /// The picture as clients are told of it: a broker that has just hung up is down.
+    /// Returns the metadata image for clients, in which brokers that just disconnected are down.
     pub fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
         let has_hung_up = |(id, record): (&i32, &Record)| {
             let is_down = record.hung_up.is_some_and(|known| now.duration_since(known.last) < LEADS_NOTHING);
@@ -256,14 +261,15 @@ impl Health {
         Arc::new(shown)
     }
 
-    /// Whether clients are told of a broker that is down.
+    /// Returns whether a broker that is down is still listed in metadata responses.
     pub fn is_listed(&self, broker: i32, now: Instant) -> bool {
         let Some(record) = self.brokers.get(&broker) else { return false };
         let went = [record.hung_up.map(|known| known.last), record.expired_at];
         went.into_iter().flatten().any(|at| now.duration_since(at) < LISTED)
     }
 
-    /// Brokers that have just hung up, and until when a question about what they lead waits for the next leader.
+    /// Returns the brokers that just disconnected, each with the deadline until which requests wait for its
+    /// successor.
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &Record)| Some((*id, record.hung_up?.first + ELECTION));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
@@ -271,17 +277,17 @@ impl Health {
 }
 
 impl Record {
-    /// Notes since when the broker is dead: one that has called, and is gone again, has died anew.
+    /// Updates the death record. A broker that reconnected and is gone again counts as a new death.
     fn note_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // A broker that the picture does not have is taken out at once.
+            // A broker that is not in the image is removed at once.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_FIRST))),
         };
     }
 
-    /// Notes whether the operator is through with the elections that a death asks for.
+    /// Shortens the wait for the operator once the dead broker leads nothing.
     fn note_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + ELECTED;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)

@@ -1,5 +1,5 @@
-//! Both ends of a connection between processes of a cluster prove their identity by a key, and the
-//! picture of the cluster says whose key it is.
+//! Mutual authentication on the internal port. Each end proves that it holds a key, and the metadata image
+//! maps keys to brokers and the operator.
 
 use std::{io, time::Duration};
 
@@ -13,48 +13,48 @@ use tokio::time::timeout;
 
 use super::Peers;
 
-/// Each step of a handshake may take so long.
+/// Time limit for each step of the handshake.
 const INTRODUCTION_STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A process that has just started has a new key, of which the news may be on its way.
+/// Maximum wait for the metadata image to contain the new key of a process that has just started.
 const NEWS_ARRIVES: Duration = Duration::from_secs(2);
 
-/// By what the others know this broker.
+/// The TLS identity of this broker on the internal port.
 pub struct Identity {
     tls: Tls,
 }
 
 impl Identity {
-    /// With that key.
+    /// Creates an identity from a key pair.
     ///
     /// # Errors
-    /// TLS cannot be spoken with it.
+    /// The key is not usable for TLS.
     pub fn new(key: &KeyPair) -> Result<Identity, String> {
-        let tls = Tls::new(key).map_err(|error| format!("brokers cannot prove who they are: {error}"))?;
+        let tls = Tls::new(key).map_err(|error| format!("cannot set up TLS for the internal port: {error}"))?;
         Ok(Identity { tls })
     }
 }
 
 /// A connection whose other end has proven its identity.
 pub struct Proven {
-    /// The connection, encrypted where one end asks for that.
+    /// The connection, which stays encrypted if either end requests it.
     pub connection: Connection,
     /// The broker or operator at the other end.
     pub member: Member,
-    /// By which key.
+    /// The key that the other end presented.
     pub key: PublicKey,
 }
 
-/// Has the process that connected to this broker prove its identity. It is told nothing before that.
+/// Authenticates an incoming connection. Nothing is revealed to the peer before that.
 ///
 /// # Errors
-/// The other end cannot prove it, or not in time.
+/// Authentication failed or timed out.
 pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven> {
     let mut connection =
         connection.accept_tls(peers.identity.tls.server.clone(), INTRODUCTION_STEP_TIMEOUT).await?;
     let key = key_of(&connection)?;
     let frame = timeout(INTRODUCTION_STEP_TIMEOUT, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
-    let refused = (!is_known(peers, from, key).await).then(|| format!("{from} is known by another key"));
+    let refused = (!is_known(peers, from, key).await).then(|| format!("{from} presented a key that is not registered for it"));
     let reception = IntroductionResponse {
         // Only a member of the cluster is told this broker's id.
         broker: if refused.is_some() { to } else { peers.node.id },
@@ -67,7 +67,7 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
     if to != peers.node.id {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("{from} looks for broker {to} here")));
+        return Err(io::Error::new(io::ErrorKind::NotFound, format!("{from} expected broker {to} at this address")));
     }
     // Set once, here.
     let _ = connection.peer().member.set(from);
@@ -76,16 +76,16 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
     Ok(Proven { connection, member: from, key })
 }
 
-/// Proves this broker's identity to another broker, and has it do the same.
+/// Runs mutual authentication on an outgoing connection to broker `other`.
 ///
 /// # Errors
-/// One of the brokers cannot prove it, or not in time.
+/// Authentication failed or timed out.
 pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::Result<Connection> {
     let name = Tls::server_name().map_err(io::Error::other)?;
     let mut connection =
         connection.connect_tls(peers.identity.tls.client.clone(), name, INTRODUCTION_STEP_TIMEOUT).await?;
     if !is_known(peers, Member::Broker(other), key_of(&connection)?).await {
-        let text = format!("broker {other} is known by another key than what answers at its address");
+        let text = format!("the process at the address of broker {other} presented a key that is not registered for it");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let introduction =
@@ -96,24 +96,25 @@ pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::R
     }
 }
 
-/// Whether that is the key of a process of this cluster, by now or in a moment.
+/// Returns whether `key` is registered for `member`, waiting briefly for a metadata update.
 async fn is_known(peers: &Peers, member: Member, key: PublicKey) -> bool {
     let mut images = peers.node.control.image();
     let known = images.wait_for(|image| image.key_of(member, peers.node.id) == Some(key));
     matches!(timeout(NEWS_ARRIVES, known).await, Ok(Ok(_)))
 }
 
-/// Ends once another process has taken the place of the one with that key, or it is no longer of this cluster.
+/// Waits until `member` has a different key or has left the cluster.
 pub async fn until_replaced(peers: &Peers, member: Member, key: PublicKey) {
     let mut images = peers.node.control.image();
     let replaced = images.wait_for(|image| image.key_of(member, peers.node.id) != Some(key)).await.is_ok();
     if !replaced {
-        // Nothing tells any more: the broker stops.
+        // The channel is closed because the broker is shutting down.
         std::future::pending().await
     }
 }
 
-/// Whether this broker wants what follows the handshake encrypted, too: as it is told, or else where clients come encrypted.
+/// Returns whether this broker requires encryption after the handshake: as configured, or else if any client
+/// listener uses TLS.
 pub fn encrypts(peers: &Peers) -> bool {
     let for_clients = || {
         let wanted = peers.node.control.listeners(peers.node.id);
@@ -123,7 +124,7 @@ pub fn encrypts(peers: &Peers) -> bool {
     peers.node.config().between_brokers.map_or_else(for_clients, |told| told == SecurityProtocol::Ssl)
 }
 
-/// Ends once a connection whose ends have proven their identity, and that goes on in plain text, is to be encrypted.
+/// Waits until an authenticated plaintext connection must be replaced by an encrypted one.
 pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
     let mut listeners = peers.node.control.listeners(peers.node.id);
     while connection.is_encrypted() || !encrypts(peers) {
@@ -133,13 +134,13 @@ pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
     }
 }
 
-/// The key that the other end has proven to have.
+/// Returns the key that the peer proved it holds.
 ///
 /// # Errors
-/// The other end has shown no key.
+/// The peer presented no key.
 pub fn key_of(connection: &Connection) -> io::Result<PublicKey> {
     let shown = connection.peer().certificates.get().and_then(|shown| proven_key(shown));
-    shown.ok_or_else(|| invalid("the other end has shown no key"))
+    shown.ok_or_else(|| invalid("the peer presented no key"))
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

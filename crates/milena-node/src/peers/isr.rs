@@ -1,4 +1,4 @@
-//! The in-sync replicas of the partitions that this broker leads: what the leaders propose is written, many at a time.
+//! Maintains the ISRs of the partitions that this broker leads, and writes changes in batches.
 
 use std::{
     collections::BTreeSet,
@@ -23,12 +23,12 @@ use super::{Peers, health::Health, relief, relief::Relief};
 
 /// How often leaders check for followers that are behind, and for changes to repeat.
 const TICK: Duration = Duration::from_millis(500);
-/// A replica that joins can complete a move, so leaders check again at once: so many times.
+/// Number of immediate rechecks, because a replica that joins the ISR can complete a reassignment.
 const MORE_ROUNDS: usize = 1;
-/// Most changes that are asked for at a time.
+/// Maximum number of changes per batch.
 const BATCH: usize = 4096;
 
-/// Runs until the stop.
+/// Checks and changes ISRs until shutdown.
 pub async fn maintain(
     peers: Arc<Peers>,
     mut waiting: UnboundedReceiver<Arc<Partition>>,
@@ -39,7 +39,7 @@ pub async fn maintain(
     let mut views = peers.node.view_changes();
     let mut seen = peers.node.view();
     let mut relief = Relief::new(peers.replication.relief.clone());
-    // What was known when a branch below checked all partitions for it last.
+    // The health against which all partitions were last checked.
     let mut health = peers.replication.current_health();
     loop {
         let due = health.next_due();
@@ -53,7 +53,8 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let before = std::mem::replace(&mut seen, view.clone());
                 health = peers.replication.current_health();
-                // A broker that is back says anew what it has: what it said before its removal does not count for its return.
+                // A returning broker must report its offsets again. Reports from before its removal do not
+                // count.
                 let back = up(&view.image).filter(|(id, _)| before.image.live_broker(**id).is_none());
                 back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
@@ -61,8 +62,8 @@ pub async fn maintain(
                 } else if due.is_some() && health.next_due() != due {
                     led_partitions(&view, |partition| has_dead(partition, &health))
                 } else if health.has_losses() {
-                    // A broker that begins to lead removes the dead that the operator has left: all that a picture brings
-                    // together.
+                    // A new leader removes the dead brokers that the operator left in the ISR, in one batch
+                    // per image.
                     led_since(&view, &before, |partition| has_dead(partition, &health))
                 } else {
                     continue;
@@ -103,12 +104,12 @@ pub async fn maintain(
     }
 }
 
-/// Brokers that are up, by the picture, with what they cannot serve.
+/// Returns the live brokers with their offline partitions.
 fn up(image: &ClusterImage) -> impl Iterator<Item = (&i32, &Arc<Offline>)> {
     image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, broker)| (id, &broker.offline))
 }
 
-/// Brokers that are up and follow something that is led here: these call.
+/// Returns the live brokers that should be fetching from this broker.
 fn expected(view: &View, me: i32) -> BTreeSet<i32> {
     let others = up(&view.image).filter(|(id, _)| **id != me).count();
     let mut expected = BTreeSet::new();
@@ -123,7 +124,7 @@ fn expected(view: &View, me: i32) -> BTreeSet<i32> {
     expected
 }
 
-/// Whether a broker is in sync that is believed dead.
+/// Returns whether the ISR contains a broker that is considered dead.
 fn has_dead(partition: &Partition, health: &Health) -> bool {
     let (state, key) = (partition.state(), partition.key());
     state.isr.iter().any(|member| health.belief(member.broker, &key) == PeerHealth::Dead)
@@ -134,7 +135,7 @@ fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<P
     view.hosted.replicas().filter(wanted).cloned().collect()
 }
 
-/// The replicas that may be led since an earlier picture: there are thousands of others.
+/// Returns the led replicas of topics that changed since `before`, to avoid checking thousands of others.
 fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
     let (changed, _) = before.image.differences(&view.image);
     let open =
@@ -142,7 +143,8 @@ fn led_since(view: &View, before: &View, wanted: impl Fn(&Partition) -> bool) ->
     open.filter(|replica| replica.is_leader() && wanted(replica)).cloned().collect()
 }
 
-/// Makes the changes that these partitions propose. Answers those that move, and may have more to propose.
+/// Writes the ISR changes that these partitions propose. Returns the partitions being reassigned, which may
+/// propose more.
 async fn propose_changes(
     peers: &Peers,
     partitions: &[Arc<Partition>],
@@ -162,24 +164,24 @@ async fn propose_changes(
         proposed.iter().map(|(partition, change)| IsrChange { key: partition.key(), change: change.clone() });
     let changes = changes.collect();
     let made = AtomicUsize::new(0);
-    // Each goes on as soon as it is answered, and does not wait for all the others.
+    // Each partition continues as soon as its own change completes.
     let answered = |index: usize, outcome| {
         let Some((partition, change)) = proposed.get(index) else { return };
-        debug!(partition = %partition.name(), ?outcome, "in-sync replicas");
+        debug!(partition = %partition.name(), ?outcome, "ISR change completed");
         made.fetch_add(usize::from(outcome == Outcome::Succeeded), Ordering::Relaxed);
         peers.node.metrics.count_isr_change(change, outcome);
         partition.answered(change, outcome);
     };
     peers.node.control.change_isr(changes, Box::new(answered)).await;
-    // A follower may have called while it was taken out, and has nothing more to say of what is idle.
+    // A follower may have reconnected during its removal, and would send nothing more for idle partitions.
     taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
-    info!(me = peers.node.id, proposed = proposed.len(), ?made, "in-sync replicas of partitions led here");
+    info!(me = peers.node.id, proposed = proposed.len(), made = made.load(Ordering::Relaxed), "submitted ISR changes");
     let moved =
         |(partition, change): (Arc<Partition>, Change)| change.new.is_reassigning().then_some(partition);
     proposed.into_iter().filter_map(moved).collect()
 }
 
-/// Brokers that these changes take out because they are believed dead. They come back by what they say from then on.
+/// Returns the brokers that these changes remove as dead. Only later fetches can bring them back.
 fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
     let mut dead = BTreeSet::new();
     for (partition, Change { old, new }) in proposed {

@@ -1,5 +1,5 @@
-//! Asks other brokers whether they are there, and has clients wait for the next leader where one is not. What follows from
-//! the answers is in `health`.
+//! Connects to and probes other brokers, and holds requests until a dead leader is replaced. `health`
+//! interprets the results.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -15,22 +15,22 @@ use tracing::info;
 
 use super::{Peers, health::Health, identity::present};
 
-/// Where the other brokers of a process are.
+/// Address of other brokers in the same process.
 const LOOPBACK: &str = "127.0.0.1";
-/// A connection is tried for so long.
+/// Time limit for establishing a connection.
 const CONNECT: Duration = Duration::from_secs(3);
-/// A follower comes back within this time where only the connection has broken.
+/// Time within which a follower reconnects if only its connection broke.
 const GRACE: Duration = Duration::from_millis(30);
-/// How often it is asked for.
+/// Number of probes after a session ends.
 const TRIES: usize = 5;
 
-/// Connects to another broker, where the cluster's state says that it is, and has both ends prove their identity.
+/// Connects to another broker at its registered address and runs mutual authentication.
 ///
 /// # Errors
 /// The other broker's address is not known, it cannot be reached, or one end cannot prove its identity.
 pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
     let info = peers.node.control.image().borrow().brokers.get(&other).cloned().ok_or_else(|| {
-        io::Error::new(io::ErrorKind::NotFound, "the cluster's state does not say where that broker is")
+        io::Error::new(io::ErrorKind::NotFound, "the broker is not in the cluster metadata")
     })?;
     let connection = connect(&info).await?;
     match info.internal {
@@ -39,8 +39,8 @@ pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
     }
 }
 
-/// Connects to another broker: by its pod's address, which is known before its name is. One of the first release has no port
-/// but that of clients.
+/// Connects to a broker by its pod IP, which is known before its DNS name resolves. A first-release broker
+/// has only the client port.
 async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
     match broker.internal {
         Some(endpoint) => {
@@ -53,8 +53,8 @@ async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
     }
 }
 
-/// Finds out whether a follower, whose exchange has ended, still has a process. One whose port refuses connections has none,
-/// and leaves the in-sync replicas at once: records should not wait until its Lease expires.
+/// Checks whether a follower's process is still running after its session ended. If its port refuses
+/// connections, it is marked dead at once, so that writes do not wait for its Lease to expire.
 pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
     for _ in 0..TRIES {
         sleep(GRACE).await;
@@ -67,7 +67,7 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
                 if !peers.replication.has_session(follower) {
                     info!(
                         me = peers.node.id,
-                        follower, "its connection ended and its port refuses: it is gone"
+                        follower, "follower disconnected and its port refuses connections; marking it dead"
                     );
                     peers.replication.note_no_process(follower, &peers.node.view().image);
                     note_hang_up(&peers, follower, error.kind());
@@ -80,8 +80,8 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
     }
 }
 
-/// Notes that an exchange with another broker, which leads, has ended with that error, or could not begin. Silence and a
-/// way that is cut say nothing: its clients may reach it.
+/// Records a connection error from a broker that leads partitions. Timeouts and unreachable networks are
+/// ignored, because clients may still reach that broker.
 pub fn note_hang_up(peers: &Peers, other: i32, error: io::ErrorKind) {
     if says_gone(error) && peers.node.view().image.is_led_by(other) {
         peers.replication.health.lock().on_hang_up(other, Instant::now());
@@ -93,18 +93,18 @@ fn says_gone(error: io::ErrorKind) -> bool {
     matches!(error, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset | UnexpectedEof)
 }
 
-/// Waits until no broker that has just hung up leads, in the picture of the cluster, what a client asks for: a moment at
-/// most.
+/// Waits briefly until no broker that just disconnected leads the partitions that `leads` checks.
 pub async fn wait_for_next_leader(peers: &Peers, leads: impl Fn(&ClusterImage, i32) -> bool) {
     let leads = |id| leads(&peers.node.view().image, id);
     wait_while(&peers.replication.health, peers.node.view_changes(), leads).await;
 }
 
 async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, leads: impl Fn(i32) -> bool) {
-    // A broker that dies hangs up on clients and on brokers at once: what has arrived from it comes before a question about it.
+    // A dying broker disconnects from clients and brokers at once. Yield so that the disconnect is handled
+    // first.
     yield_now().await;
     loop {
-        // Before the picture is read: a change in between is not missed.
+        // Mark before reading the image, so that no change is missed.
         changes.mark_unchanged();
         let elections = health.lock().elections(Instant::now());
         let ends = elections.into_iter().filter(|(id, _)| leads(*id)).map(|(_, end)| end).max();
@@ -133,7 +133,7 @@ mod tests {
         assert!([TimedOut, HostUnreachable, NotFound].map(says_gone).iter().all(|gone| !gone));
     }
 
-    /// Whether a follower of which no exchange is left is taken for dead, where its port is that.
+    /// Returns whether a follower with this port and no session is considered dead.
     async fn is_taken_for_dead(port: u16) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let peers = testing::peers(folder.path());
@@ -169,7 +169,7 @@ mod tests {
         assert!(begun.elapsed().is_zero(), "that one has not gone");
         let elected = async {
             sleep(wait / 5).await;
-            // A change that is about something else.
+            // An unrelated change.
             changes.send_replace(1);
             sleep(wait / 5).await;
             leads.set(false);

@@ -1,6 +1,6 @@
-//! A leader that none of its followers can reach: producers wait for in-sync replicas that hear nothing, and as long as
-//! its Lease is renewed no other broker knows. It asks to be relieved, as one with a full disk does. What follows is an
-//! election like any other (rule 7).
+//! Handles a leader that none of its followers can reach. Its producers are blocked, and no other broker
+//! notices while its Lease is renewed. The leader asks to give up leadership, as it does with a full disk,
+//! and a normal election follows (rule 7).
 
 use std::collections::BTreeSet;
 
@@ -11,42 +11,44 @@ use tracing::{info, warn};
 
 use super::health::Health;
 
-/// Where fewer follow, a leader cannot tell which side of a cut the others are on.
+/// Minimum number of silent followers. With fewer, the leader cannot tell which side of a network partition
+/// is isolated.
 const FEWEST: usize = 2;
-/// A leader asks for so many rounds, whatever comes: when it is willing again, others have seen that it does not hear them.
+/// Ticks for which the request stays up unconditionally, so that the other brokers see it before it is
+/// withdrawn.
 const ASKS: u32 = 20;
-/// Silent followers stay in sync for so many of them: an election needs them there.
+/// Ticks for which silent followers stay in the ISR, because the election needs them there.
 const WAITS: u32 = 4;
-/// A leader asks again after so many more at the earliest, unless it has heard a follower meanwhile: cut off from each other,
-/// brokers would hand leadership around.
+/// Minimum ticks before the next request, unless a follower is heard meanwhile. Otherwise mutually isolated
+/// brokers would pass leadership around.
 const RESTS: u32 = 120;
 
-/// What a leader hears of its in-sync followers, each of which is up by its Lease.
+/// Whether a leader hears from its in-sync followers whose Leases are current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// One at least.
+    /// At least one follower is reachable.
     One,
-    /// None of them, where there are enough to tell by that which side of a cut this is.
+    /// No follower is reachable, and there are enough of them to conclude that this broker is isolated.
     Nothing,
-    /// Neither can be said.
+    /// The evidence is inconclusive.
     Unclear,
 }
 
-/// Whether this broker asks to be relieved of all that it leads.
+/// Decides whether this broker asks to give up all leadership.
 #[derive(Debug, Default)]
 pub struct Relief {
-    /// Rounds since it began to ask.
+    /// Ticks since the request began.
     rounds: Option<u32>,
     asks: watch::Sender<bool>,
 }
 
 impl Relief {
-    /// Makes known by `asks` whether this broker asks for relief.
+    /// Creates the state. `asks` publishes whether the request is up.
     pub fn new(asks: watch::Sender<bool>) -> Relief {
         Relief { rounds: None, asks }
     }
 
-    /// Another round has gone by. Answers whether silent followers are to stay in sync for now.
+    /// Advances by one tick. Returns whether silent followers should stay in the ISR for now.
     pub fn count_round(&mut self, listen: impl FnOnce() -> Heard) -> bool {
         self.rounds = match self.rounds {
             Some(rounds) if rounds < ASKS => Some(rounds + 1),
@@ -59,15 +61,15 @@ impl Relief {
         let asks = self.rounds.is_some_and(|rounds| rounds < ASKS);
         self.asks.send_if_modified(|before| std::mem::replace(before, asks) != asks);
         match self.rounds {
-            Some(0) => warn!("no follower is heard: others are to lead what is led here"),
-            Some(ASKS) => info!("willing to lead again"),
+            Some(0) => warn!("no follower is reachable; giving up leadership"),
+            Some(ASKS) => info!("accepting leadership again"),
             _ => {}
         }
         self.rounds.is_some_and(|rounds| rounds < WAITS)
     }
 }
 
-/// What is heard of the in-sync followers of everything that is led here.
+/// Returns whether the in-sync followers of led partitions are reachable.
 pub fn followers_heard(view: &View, health: &Health, me: i32) -> Heard {
     let mut silent = BTreeSet::new();
     for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
@@ -105,7 +107,7 @@ mod tests {
             assert!(!relief.count_round(|| Heard::Nothing), "others are not waited for");
             assert!(!*asked.borrow());
         }
-        assert!(relief.count_round(|| Heard::Nothing) && *asked.borrow(), "and asks anew");
+        assert!(relief.count_round(|| Heard::Nothing) && *asked.borrow(), "asks again");
     }
 
     #[test]

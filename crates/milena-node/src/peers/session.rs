@@ -1,4 +1,4 @@
-//! The leader's side of an exchange: one follower, all partitions that it follows from here.
+//! The leader side of a replication session, covering all partitions that one follower fetches.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -31,18 +31,19 @@ use super::{
 };
 use crate::write::write_frame;
 
-/// An exchange with nothing to say says so this often.
+/// Interval between heartbeats on an idle session.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
-/// High watermarks wait so long for records to go with, and for each other: consumers read from followers, too.
+/// Maximum delay for batching high watermark updates with records and each other. It is short because
+/// consumers also read from followers.
 const WATERMARKS: Duration = Duration::from_millis(5);
-/// A broker that stops serves its followers for so long yet.
+/// Time for which a stopping broker keeps serving its followers.
 const LAST_RECORDS: Duration = Duration::from_millis(300);
-/// Longest frame that a follower sends.
+/// Maximum size of a follower's frame, in bytes.
 const MAX_ASKS: usize = 1024 * 1024;
-/// The buffer of a longer one is not kept.
+/// Frame size above which the read buffer is freed, in bytes.
 const USUAL_ASKS: usize = 64 * 1024;
 
-/// One follower's exchange.
+/// The replication session of one follower.
 pub struct Session {
     follower: Member,
     signal: Arc<Signal>,
@@ -57,10 +58,10 @@ struct Slots {
     unplaced: Vec<u32>,
 }
 
-/// Serves a connection whose first frame said that a follower calls: the broker that is at the other end.
+/// Serves a replication session. `follower` is the authenticated broker, and `hello` its first frame.
 ///
 /// # Errors
-/// What ended it.
+/// The connection failed or the follower violated the protocol.
 pub async fn serve(
     connection: Connection,
     hello: Bytes,
@@ -70,7 +71,7 @@ pub async fn serve(
 ) -> io::Result<()> {
     let hello = Hello::decode(hello).map_err(invalid)?;
     if hello.follower.broker != follower {
-        let text = format!("broker {follower} speaks as broker {}", hello.follower.broker);
+        let text = format!("broker {follower} claims to be broker {}", hello.follower.broker);
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     frame::write(&connection, &[Welcome::new(peers.node.id).encode().freeze()]).await?;
@@ -78,7 +79,7 @@ pub async fn serve(
         info!(
             follower = hello.follower.broker,
             wanted = hello.leader,
-            "a follower looks for another broker here"
+            "follower expected a different broker at this address"
         );
         return Ok(());
     }
@@ -108,9 +109,10 @@ pub async fn serve(
     ended
 }
 
-/// Ends a moment after the broker began to stop: what it has appended reaches its followers, and its producers hear so.
+/// Completes shortly after shutdown begins, so that appended records still replicate and producers get their
+/// acks.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A sender that is gone has stopped, too.
+    // A dropped sender also means shutdown.
     let _ = stop.wait_for(|stop| *stop).await;
     sleep(LAST_RECORDS).await;
 }
@@ -120,7 +122,7 @@ pub(super) fn invalid(error: WireError) -> io::Error {
 }
 
 impl Session {
-    /// Ends the exchange.
+    /// Closes the session.
     pub fn close(&self) {
         self.close.notify_one();
     }
@@ -137,7 +139,7 @@ impl Session {
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
-                info!(follower, partitions = replaced, "no longer led from here, as a follower says");
+                info!(follower, partitions = replaced, "follower reported a newer leader; stepping down");
                 peers.node.announce_change();
             }
             if length > USUAL_ASKS {
@@ -146,7 +148,7 @@ impl Session {
         }
     }
 
-    /// Takes in what the follower asks for. Answers whether this broker has ceased to lead by that.
+    /// Applies one partition request. Returns whether it made this broker step down.
     fn apply_ask(&self, peers: &Peers, number: u32, ask: Ask) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
@@ -170,7 +172,7 @@ impl Session {
             }
         };
         if slots.by_number.len() >= MAX_SLOTS {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "too many partitions in one exchange"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "too many partitions in one replication session"));
         }
         let new = || {
             let news = FollowerSlot::new(number, self.follower.broker, self.signal.clone());
@@ -198,7 +200,8 @@ impl Session {
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
         let mut soon = pin!(sleep(Duration::ZERO));
-        // Whether high watermarks wait for that moment, and whether they have gone with records meanwhile.
+        // Whether high watermark updates wait for the timer, and whether they have been sent with records
+        // meanwhile.
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;
@@ -230,7 +233,7 @@ impl Session {
         }
     }
 
-    /// Partitions that were not here may be by now.
+    /// Retries slots whose partition was not hosted here yet.
     fn find_partitions(&self, peers: &Peers) {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
@@ -241,8 +244,8 @@ impl Session {
         });
     }
 
-    /// What is to be said, within the limit of one frame; the rest stays in the backlog. `alive`: a frame without
-    /// anything, too. What is throttled and has to wait is `held`.
+    /// Builds the next frame up to the size limit, leaving the rest in `backlog` and throttled slots in
+    /// `held`. If `alive` is true, returns an empty frame as a heartbeat when there is nothing to send.
     fn next_frame(
         &self,
         peers: &Peers,
@@ -306,7 +309,7 @@ mod tests {
     }
 
     impl Follower {
-        /// The follower has everything below `offset`.
+        /// Reports that the follower has everything below `offset`.
         async fn has(&mut self, offset: i64) {
             let replica = FOLLOWER.parse().unwrap();
             let fetch = FollowerFetch {
@@ -321,7 +324,7 @@ mod tests {
             frame::write(&self.connection, &[asks.take_frame().freeze()]).await.unwrap();
         }
 
-        /// Listens until it knows that so much is committed.
+        /// Reads frames until the high watermark is `offset`.
         async fn hears_of(&mut self, offset: i64) {
             let tells = |told: wire::PartitionAnswer<Bytes>| match told.answer {
                 LeaderResponse::Records { high_watermark, .. } => high_watermark == offset,
@@ -336,7 +339,7 @@ mod tests {
         }
     }
 
-    /// Consumers read from followers, too. Signs of life, with which all that is new goes, come much later.
+    /// Consumers also read from followers, so the high watermark must not wait for the next heartbeat.
     #[tokio::test(start_paused = true)]
     async fn what_is_committed_is_told_soon_without_more_records() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! One partition of an exchange, on the leader's side: how far the follower has come, and what it is told next.
+//! The leader's state for one partition of a replication session: the follower's position and the next
+//! response.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -15,9 +16,11 @@ use super::{
     wire::PartitionAnswer,
 };
 
-/// Answers of one partition that are on their way at a time: while the follower writes one, the next one comes.
+/// Maximum number of in-flight responses per partition, so that the next one travels while the follower
+/// writes.
 const ON_THEIR_WAY: usize = 4;
-/// Fewer bytes than this wait for the follower to have what is on its way: it gets all that has gathered then.
+/// Minimum bytes for a pipelined response. Less data waits until the follower confirms the responses in
+/// flight.
 const AHEAD: usize = 256 * 1024;
 
 /// One partition that is followed.
@@ -28,13 +31,13 @@ pub(super) struct Slot {
     pub(super) partition: Option<Arc<Partition>>,
     pub(super) news: Arc<FollowerSlot>,
     state: State,
-    /// Where answers end that were sent since that fetch, oldest first.
+    /// End offsets of the responses sent since the last fetch, oldest first.
     sent: VecDeque<i64>,
-    /// The high watermark and the log start that the follower was told last.
+    /// The high watermark and log start offset last sent to the follower.
     told: (i64, i64),
     /// The follower's log began empty, and has not been in sync since.
     copies_anew: bool,
-    /// What is sent beyond the rate of a copy.
+    /// Newly produced bytes that may be sent on top of the throttle rate.
     pub(super) growth: Growth,
 }
 
@@ -42,16 +45,16 @@ pub(super) struct Slot {
 enum State {
     /// This broker does not lead in the follower's epoch (yet).
     Parked,
-    /// The position counts; records go out as they come.
+    /// The follower's position is valid, and records are sent as they arrive.
     Ready,
-    /// The follower has to be told this.
+    /// This response must be sent.
     Say(LeaderResponse),
-    /// The follower has something to do, and then asks anew.
+    /// Waiting for the follower's next fetch.
     Told,
 }
 
 impl Slot {
-    /// A slot of which the follower has said only what it follows.
+    /// Creates a slot whose fetch has not been evaluated yet.
     pub(super) fn new(topic: Uuid, index: i32, fetch: FollowerFetch, news: Arc<FollowerSlot>) -> Slot {
         let (state, sent, told) = (State::Parked, VecDeque::new(), (-1, -1));
         Slot {
@@ -68,13 +71,13 @@ impl Slot {
         }
     }
 
-    /// Whether the slot is of that partition.
+    /// Returns whether the slot belongs to this partition.
     pub(super) fn is_of(&self, topic: Uuid, index: i32) -> bool {
         (self.topic, self.index) == (topic, index)
     }
 
-    /// The follower has everything below that offset. It asks for what it was sent already only where it could not use
-    /// that.
+    /// Records that the follower has everything below the fetch offset. It refetches sent records only if it
+    /// could not use them.
     pub(super) fn note_fetch(&mut self, fetch: &FollowerFetch) {
         let at = self.sent.iter().position(|end| *end == fetch.offset);
         match at.filter(|_| fetch.leader_epoch == self.fetch.leader_epoch) {
@@ -84,7 +87,7 @@ impl Slot {
         self.fetch = *fetch;
     }
 
-    /// The follower cannot append what it was sent for its fetch.
+    /// Records that the follower cannot append the records it was sent.
     pub(super) fn note_stuck(&self, peers: &Peers) {
         if let Some(partition) = self.partition.as_ref().filter(|one| one.follower_cannot_append(&self.fetch))
         {
@@ -92,18 +95,18 @@ impl Slot {
         }
     }
 
-    /// Where the next answer begins.
+    /// Returns the start offset of the next response.
     fn next_offset(&self) -> i64 {
         self.sent.back().copied().unwrap_or(self.fetch.offset)
     }
 
-    /// The follower has all of the log to copy, or is in the middle of that.
+    /// Records that the follower is copying the whole log.
     pub(super) fn note_copies_anew(&mut self) {
         self.copies_anew = true;
     }
 
-    /// By what records for this follower are held back while it is not in sync: the topic says so (KIP-73), or it copies the
-    /// whole log. Counts what producers have written meanwhile.
+    /// Returns the throttle for an out-of-sync follower, if the topic lists the replica (KIP-73) or the
+    /// follower is copying the whole log. Also accounts for newly produced bytes.
     pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);
@@ -116,7 +119,8 @@ impl Slot {
         if partition.config().throttled_leaders.has(self.index, partition.member().broker) {
             return Some(Throttled::Named);
         }
-        // Clients feel a copy less than they feel that acks=all is refused until it is done.
+        // Do not throttle below `min.insync.replicas`: rejected `acks=all` writes hurt clients more than a
+        // fast copy.
         let can_wait = || partition.spare_in_sync().is_some_and(|spare| spare >= 0);
         if !(state.adding.contains(&follower.broker) || (self.copies_anew && can_wait())) {
             return None;
@@ -127,7 +131,7 @@ impl Slot {
         (self.next_offset() < reader.log_end_offset()).then_some(Throttled::Added)
     }
 
-    /// Judges the follower's fetch, where this broker leads.
+    /// Validates the follower's fetch if this broker leads the partition.
     pub(super) fn evaluate_fetch(&mut self, peers: &Peers) {
         self.state = State::Parked;
         let Some(partition) = peers.node.view().hosted.partition(self.topic, self.index).cloned() else {
@@ -137,7 +141,7 @@ impl Slot {
         };
         if self.partition.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &partition)) {
             self.sent.clear();
-            // Before the log is read: an append in between is not missed.
+            // Register before reading the log, so that no append is missed.
             partition.add_exchange(&self.news);
             self.partition = Some(partition.clone());
         }
@@ -163,7 +167,7 @@ impl Slot {
         }
     }
 
-    /// What is to be said of this partition now, if anything is.
+    /// Returns the next response for this partition, if any.
     pub(super) fn next_answer(
         &mut self,
         peers: &Peers,
@@ -194,7 +198,8 @@ impl Slot {
         let log_start = partition.reader().log_start_offset();
         let at_least = match self.sent.is_empty() {
             true => 0,
-            // Behind a gap the follower asks for another offset than the next one that there is.
+            // Do not pipeline compacted logs: after a gap, the follower's fetch offset differs from the next
+            // existing offset.
             false if partition.config().log.cleanup_compact => usize::MAX,
             false => AHEAD.min(max_bytes),
         };
@@ -206,13 +211,14 @@ impl Slot {
                 return None;
             }
             Err(error) => {
-                debug!(partition = %partition.name(), %error, "cannot be read for a follower");
+                debug!(partition = %partition.name(), %error, "cannot read the log for a follower");
                 self.state = State::Parked;
                 return None;
             }
         };
         if !partition.leads_in(leader_epoch) {
-            // What was read may be of a later epoch, with what stood before it cut: it does not continue that log.
+            // The records may be from a later epoch, written after a truncation, and would not continue the
+            // follower's log.
             self.state = State::Parked;
             return None;
         }

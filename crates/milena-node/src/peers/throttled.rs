@@ -1,4 +1,4 @@
-//! Throttles that hold records for a follower back, each with the partitions that wait for it.
+//! Tracks the partitions of a replication session that wait for a throttle.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -22,30 +22,30 @@ impl Throttled {
     }
 }
 
-/// What producers have written to a log while it is copied. That is sent on top of the rate, so that what the copy lacks shrinks
-/// by the rate however fast they write.
+/// Bytes produced to a log while it is being copied. They are sent on top of the throttle rate, so that the
+/// lag shrinks at that rate however fast producers write.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    /// Of the log, at the last look.
+    /// Log size in bytes at the last update.
     size: Option<u64>,
-    /// Below zero where a batch was larger than what was left.
+    /// Allowance in bytes. Negative after a batch that exceeded it.
     unsent: i64,
 }
 
 impl Growth {
-    /// The log has so many bytes now. Retention takes nothing back.
+    /// Updates the log size. A decrease through retention does not reduce the allowance.
     pub(super) fn look(&mut self, size: u64) {
         let grown = self.size.replace(size).map_or(0, |before| size.saturating_sub(before));
         self.unsent = self.unsent.saturating_add_unsigned(grown);
     }
 
-    /// Bytes that may be sent without the rate.
+    /// Returns the bytes that may be sent without counting against the rate.
     pub(super) fn unsent(&self) -> usize {
         usize::try_from(self.unsent).unwrap_or(0)
     }
 
-    /// So many bytes are sent; answers how many of them count for the rate. None do where that had no room for them: one small
-    /// record after another would each let a large batch out.
+    /// Records sent bytes and returns how many count against the rate. If the rate had no capacity, all are
+    /// charged to the allowance, or else each small produced record would release a large batch.
     pub(super) fn send(&mut self, bytes: usize, rate_has_room: bool) -> usize {
         let own = if rate_has_room { bytes.min(self.unsent()) } else { bytes };
         self.unsent = self.unsent.saturating_sub(i64::try_from(own).unwrap_or(i64::MAX));
@@ -53,7 +53,7 @@ impl Growth {
     }
 }
 
-/// Slots that are held back, each until its throttle lets go.
+/// Slots that wait for a throttle.
 #[derive(Default)]
 pub(super) struct HeldBack {
     named: Vec<u32>,
@@ -68,7 +68,8 @@ impl HeldBack {
         }
     }
 
-    /// Puts those that may go on back in line; answers how long the others wait, if there are any.
+    /// Moves slots whose throttle has capacity to `backlog`. Returns the shortest wait of the remaining
+    /// slots.
     pub(super) fn release(&mut self, throttles: &Throttles, backlog: &mut VecDeque<u32>) -> Option<Duration> {
         let mut shortest: Option<Duration> = None;
         for brake in [Throttled::Named, Throttled::Added] {

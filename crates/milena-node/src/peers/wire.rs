@@ -1,14 +1,14 @@
-//! What two brokers say to each other, byte by byte. All numbers are big-endian, frames begin with their length as
-//! Kafka's do. A connection begins as any other, with a request of an API key that Kafka does not have.
+//! The replication wire format. Numbers are big-endian, and frames have a length prefix as in Kafka. A
+//! session starts like a Kafka request, with an API key that Kafka does not use.
 //!
 //! ```text
-//! hello       key i16, version i16, follower i32, its generation u32 u32, leader i32 that it means to reach
-//! welcome     version i16, leader i32, level i16 (0 where it is missing): which asks it understands beside the first three
-//! asks        count u32 (0 is a sign of life), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append what was fetched;
-//!             from level 1 on 4 leave for another leader; from level 2 on 5 copies its whole log anew)
+//! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32
+//! welcome     version i16, leader i32, level i16 (0 if absent): the request kinds supported beyond the first three
+//! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append what was fetched;
+//!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log)
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
-//!             leave for another leader: that one i32, leader epoch i32
-//! answers     count u32, of: slot u32, leader epoch i32, offset i64 (those that were asked with), kind u8
+//!             leave for another leader: new leader i32, leader epoch i32
+//! responses   count u32, of: slot u32, leader epoch i32, offset i64 (both from the fetch), kind u8
 //!             0 refused; 1 diverging: epoch i32, end offset i64; 2 starts later: log start i64
 //!             3 records: high watermark i64, log start i64, length u32, batches
 //! ```
@@ -21,16 +21,16 @@ use uuid::Uuid;
 
 /// API key of the first request: far above Kafka's own.
 const KEY: i16 = 0x4d49;
-/// Version of all this. A broker of another one is not spoken to: what is added has a level, and brokers are updated one
-/// by one.
+/// Protocol version, which must match on both sides. Additions raise the level instead, because brokers are
+/// upgraded one by one.
 const VERSION: i16 = 1;
-/// What this broker understands beyond the first things of that version.
+/// Highest level of additions that this broker supports.
 const LEVEL: i16 = 2;
-/// From this level on a leader is told which broker leads instead.
+/// First level at which followers report a new leader.
 const HEARS_OF_SUCCESSORS: i16 = 1;
-/// From this level on a leader is told which replicas copy their whole log anew.
+/// First level at which followers report that they are copying the whole log.
 const HEARS_OF_COPIES: i16 = 2;
-/// Most partitions of one exchange.
+/// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
 
 const FETCH: u8 = 1;
@@ -43,17 +43,17 @@ const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
 const STARTS_LATER: u8 = 2;
 const RECORDS: u8 = 3;
-/// Bytes of an answer without its records, at most.
+/// Maximum size of a partition response without its records, in bytes.
 const ANSWER: usize = 37;
 
-/// Why a frame is not understood.
+/// Why a frame cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The frame ends too early.
-    #[error("a replication frame is cut short")]
+    #[error("truncated replication frame")]
     Short,
-    /// A number that has no meaning there.
-    #[error("a replication frame has {0} where that cannot be")]
+    /// A field has an invalid value.
+    #[error("invalid value {0} in a replication frame")]
     Strange(i64),
 }
 
@@ -63,7 +63,7 @@ impl From<TryGetError> for WireError {
     }
 }
 
-/// Whether a frame begins an exchange between brokers.
+/// Returns whether a frame opens a replication session.
 pub fn is_exchange(frame: &[u8]) -> bool {
     frame.starts_with(&KEY.to_be_bytes())
 }
@@ -73,7 +73,7 @@ pub fn is_exchange(frame: &[u8]) -> bool {
 pub struct Hello {
     /// The follower, with the generation of its logs.
     pub follower: Member,
-    /// The leader that it means to reach.
+    /// The broker that the follower expects to reach.
     pub leader: i32,
 }
 
@@ -104,26 +104,26 @@ impl Hello {
     }
 }
 
-/// The answer to a hello.
+/// The response to a [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// The broker that answers.
+    /// The responding broker.
     pub leader: i32,
     level: i16,
 }
 
 impl Welcome {
-    /// This broker's.
+    /// Creates a response with this broker's protocol level.
     pub fn new(leader: i32) -> Welcome {
         Welcome { leader, level: LEVEL }
     }
 
-    /// Whether the leader understands [`Ask::Replaced`].
+    /// Returns whether the leader supports [`Ask::Replaced`].
     pub fn hears_of_successors(&self) -> bool {
         self.level >= HEARS_OF_SUCCESSORS
     }
 
-    /// Whether the leader understands [`Ask::CopiesAnew`].
+    /// Returns whether the leader supports [`Ask::CopiesAnew`].
     pub fn hears_of_copies(&self) -> bool {
         self.level >= HEARS_OF_COPIES
     }
@@ -146,10 +146,10 @@ impl Welcome {
     }
 }
 
-/// What a follower wants of one partition.
+/// A follower's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// Records, for a log that begins there.
+    /// Send records from this position.
     Fetch {
         /// Topic ID.
         topic: Uuid,
@@ -160,17 +160,17 @@ pub enum Ask {
         /// The follower's log start offset.
         log_start: i64,
     },
-    /// Nothing any more.
+    /// Stop sending this partition.
     Leave,
-    /// Nothing for now: it cannot append what it was sent for its last fetch.
+    /// The follower cannot append the records of its last fetch.
     CannotAppend,
-    /// Nothing any more, for another broker leads.
+    /// Stop sending this partition, because another broker leads it.
     Replaced(Successor),
-    /// What it has just fetched it wants at a limited rate: its log began empty, and has not been in sync since.
+    /// Throttle this partition, because the follower's log started empty and has not been in sync since.
     CopiesAnew,
 }
 
-/// Writes what a follower asks for.
+/// Builds a frame of partition requests.
 #[derive(Debug, Default)]
 pub struct Asks {
     bytes: BytesMut,
@@ -183,7 +183,7 @@ impl Asks {
         self.count == 0
     }
 
-    /// Partitions so far.
+    /// Returns the number of requests in the frame.
     pub fn len(&self) -> u32 {
         self.count
     }
@@ -216,7 +216,7 @@ impl Asks {
         }
     }
 
-    /// The frame; what comes next begins another one.
+    /// Returns the frame and starts a new one.
     pub fn take_frame(&mut self) -> BytesMut {
         let mut frame = std::mem::take(&mut self.bytes);
         if let Some(count) = frame.first_chunk_mut::<4>() {
@@ -227,12 +227,12 @@ impl Asks {
     }
 }
 
-/// A follower's frame that asks for nothing: it is there.
+/// Encodes a follower's heartbeat, which is a frame without requests.
 pub fn encode_sign_of_life() -> BytesMut {
     BytesMut::from(&0u32.to_be_bytes()[..])
 }
 
-/// Reads what the follower `replica` asks for.
+/// Decodes the partition requests of the follower `replica`.
 pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>, WireError> {
     let count = frame.try_get_u32()?;
     let mut asks = Vec::new();
@@ -265,12 +265,12 @@ pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>,
     Ok(asks)
 }
 
-/// What a leader says of one partition; `R` is where the records are.
+/// A leader's response for one partition. `R` holds or locates the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionAnswer<R> {
     /// The partition's slot on this connection.
     pub slot: u32,
-    /// Leader epoch and offset of the fetch that is answered.
+    /// Leader epoch of the fetch that this response belongs to.
     pub leader_epoch: i32,
     /// Offset of the fetch that this response belongs to.
     pub offset: i64,
@@ -281,16 +281,16 @@ pub struct PartitionAnswer<R> {
 }
 
 impl PartitionAnswer<Records> {
-    /// About how many bytes it takes in a frame.
+    /// Returns the approximate encoded size in bytes.
     pub fn encoded_len(&self) -> usize {
         ANSWER + self.records.len()
     }
 }
 
-/// The frame of what a leader says, with its length. Records stay where they are, unless they are few.
+/// Encodes a response frame with its length prefix. Records are not copied unless they are small.
 ///
 /// # Errors
-/// The answers are too long for a frame.
+/// The responses are too large for a frame.
 pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFrame, EncodeError> {
     let mut frame = FrameWriter::default();
     frame.tail().put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));
@@ -325,7 +325,7 @@ pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFram
     frame.into_frame()
 }
 
-/// Reads what a leader says.
+/// Decodes a response frame.
 pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, WireError> {
     let count = frame.try_get_u32()?;
     let mut all = Vec::new();
@@ -335,7 +335,8 @@ pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, W
         let offset = frame.try_get_i64()?;
         let mut records = Bytes::new();
         let answer = match frame.try_get_u8()? {
-            // Why does not matter to a follower: it learns of states elsewhere.
+            // The follower does not need the reason, because it gets partition states from the metadata
+            // image.
             REFUSED => LeaderResponse::Refused(Refusal::NotLeader),
             DIVERGING => {
                 LeaderResponse::Diverging { epoch: frame.try_get_i32()?, end_offset: frame.try_get_i64()? }
@@ -427,7 +428,7 @@ mod tests {
         assert_eq!(decode_answers(encoded(&all)).unwrap(), all);
     }
 
-    /// Brokers of both kinds speak to each other while a cluster is updated.
+    /// Brokers of different levels replicate from each other during a rolling upgrade.
     #[test]
     fn a_broker_of_the_first_level_is_told_nothing_new() {
         let welcome = Welcome::new(7).encode().freeze();

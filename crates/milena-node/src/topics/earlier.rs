@@ -1,4 +1,5 @@
-//! Deleted topics that clients bring back: CreateTopics with settings that name the topic, which keeps all that it had.
+//! Restores a soft-deleted topic with all its data, through a CreateTopics request whose config names the
+//! topic id.
 
 use kafka_protocol::ResponseError;
 use milena_control::{Earlier, NewTopic, Refusal};
@@ -8,12 +9,12 @@ use uuid::Uuid;
 use super::{TopicRequest, check_free};
 use crate::node::Node;
 
-/// Names the deleted topic that is to come back.
+/// Config key for the id of the topic to restore.
 const ID: &str = "milena.topic.id";
-/// Names the topic of that name whose place it takes; that one is deleted, and can be brought back itself.
+/// Config key for the id of the existing topic to replace, which is soft-deleted in turn.
 const REPLACES: &str = "milena.topic.replaces";
 
-/// Which deleted topic is to come back, and in whose place.
+/// A request to restore a soft-deleted topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
     /// The id of the deleted topic.
@@ -23,37 +24,37 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// What settings of CreateTopics ask for; none where they are those of a new topic.
+    /// Parses the restore request in a topic's config. Returns `None` for an ordinary new topic.
     ///
     /// # Errors
-    /// INVALID_CONFIG where an id cannot be read, INVALID_REQUEST where there is more than ids.
+    /// INVALID_CONFIG if an id is invalid, or INVALID_REQUEST if the request sets anything besides the ids.
     pub fn of(asked: &TopicRequest) -> Result<Option<Wanted>, Refusal> {
         let read = |name: &str| read_id(&asked.config, name);
         let Some(id) = read(ID)? else { return Ok(None) };
         let has_more = asked.config.keys().any(|name| name != ID && name != REPLACES);
         if has_more || asked.partitions.is_some() || asked.replicas.is_some() || !asked.assignment.is_empty()
         {
-            let message = "A topic that is brought back keeps its partitions, replicas and settings: name nothing but its id.";
+            let message = "A restored topic keeps its partitions, replicas and config. Specify only its id.";
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
         Ok(Some(Wanted { id, replaces: read(REPLACES)? }))
     }
 
-    /// The name that the deleted topic had; none where there is no such topic, or no more.
+    /// Returns the name of the deleted topic, or `None` if it is not restorable.
     pub fn former_name(&self, node: &Node) -> Option<String> {
         node.view().image.away.get(&self.id).map(|topic| topic.name().to_owned())
     }
 
-    /// That there is no such topic: what a client is told, too, that may not know of it.
+    /// Returns the error for a topic that is not restorable. Unauthorized clients get the same error.
     pub fn missing(&self) -> Refusal {
         let message = format!(
-            "There is no deleted topic of id {} that can be brought back: its time is up, or it was deleted by a Kafka client.",
+            "There is no deleted topic with id {} that can be restored: its retention has expired, or it was deleted by a Kafka client.",
             self.id
         );
         Refusal::new(ResponseError::UnknownTopicId, message)
     }
 
-    /// Checks all that can be known here.
+    /// Validates the restore as far as this broker can, and returns the topic to create.
     ///
     /// # Errors
     /// Kafka's error and a message with the wrong value.
@@ -74,7 +75,7 @@ impl Wanted {
                 }
             }
             (Some(replaced), _) => {
-                let message = format!("There is no topic '{name}' of id {replaced} any more.");
+                let message = format!("Topic '{name}' with id {replaced} no longer exists.");
                 return Err(Refusal::new(ResponseError::UnknownTopicId, message));
             }
             (None, _) => check_free(node, &view, name)?,
@@ -99,7 +100,7 @@ impl Wanted {
 fn read_id(config: &Config, name: &str) -> Result<Option<Uuid>, Refusal> {
     let Some(text) = config.get(name).map(|value| value.as_str().trim()) else { return Ok(None) };
     let id = Uuid::parse_str(text).ok().or_else(|| milena_storage::ids::decode(text));
-    let wrong = || Refusal::new(ResponseError::InvalidConfig, format!("{name} is no topic id: {text}"));
+    let wrong = || Refusal::new(ResponseError::InvalidConfig, format!("{name} is not a valid topic id: {text}"));
     id.map(Some).ok_or_else(wrong)
 }
 

@@ -1,4 +1,4 @@
-//! What the log of Kafka's metadata quorum says of topics: its newest snapshot, and the records behind that.
+//! Reads topics from Kafka's KRaft metadata log: the newest snapshot and the records after it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,30 +12,30 @@ use uuid::Uuid;
 
 use super::records::{MetadataRecord, decode};
 
-/// The largest batch that is read. Kafka's controller writes none above 8 MiB.
+/// Maximum batch size in bytes. Kafka's controller writes at most 8 MiB.
 const MAX_BATCH: usize = 64 << 20;
-/// Bytes that tell how long a batch is.
+/// Bytes needed to determine a batch's length.
 const PREFIX: usize = 17;
 
-/// Topics by id, and how far the log was read.
+/// The topics in Kafka's metadata log.
 #[derive(Debug, Default)]
 pub struct Quorum {
     /// Topics that were not deleted.
     pub topics: HashMap<Uuid, QuorumTopic>,
 }
 
-/// A topic as Kafka's metadata have it.
+/// A topic in Kafka's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumTopic {
-    /// Its name.
+    /// Topic name.
     pub name: String,
-    /// Its partitions, by number.
+    /// Partitions by number.
     pub partitions: BTreeMap<i32, QuorumPartition>,
-    /// Its own settings.
+    /// Topic config overrides.
     pub config: BTreeMap<String, String>,
 }
 
-/// A partition as Kafka's metadata have it.
+/// A partition in Kafka's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumPartition {
     /// Brokers that hold a replica.
@@ -44,7 +44,7 @@ pub struct QuorumPartition {
     pub leader_epoch: i32,
 }
 
-/// Name and size of the log's newest files, which change with every record: whether Kafka has run since.
+/// Returns the base offset and size of the newest segment, which reveal whether Kafka has run since.
 ///
 /// # Errors
 /// The folder cannot be read.
@@ -58,10 +58,10 @@ pub fn position(dir: &Path) -> io::Result<String> {
     Ok(format!("{offset}+{size}"))
 }
 
-/// Reads it all.
+/// Reads the metadata log in `dir`.
 ///
 /// # Errors
-/// In words, with the file, why the log cannot be read to its end.
+/// The log cannot be read to its end. The message names the file.
 pub fn read(dir: &Path) -> Result<Quorum, String> {
     let files = Files::list(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let mut reading = Reading::default();
@@ -107,12 +107,12 @@ impl Files {
 #[derive(Default)]
 struct Reading {
     quorum: Quorum,
-    /// Settings by topic name, which may be told of before the topic.
+    /// Configs by topic name, because their records may precede the topic's.
     configs: HashMap<String, BTreeMap<String, String>>,
 }
 
 impl Reading {
-    /// Takes the records of a file from offset `from` on.
+    /// Applies the records of a file, starting at offset `from`.
     fn file(&mut self, path: &Path, from: i64) -> Result<(), String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let mut file = BufReader::new(File::open(path).map_err(|error| failed(&error))?);
@@ -172,7 +172,7 @@ impl Reading {
     }
 }
 
-/// The bytes of the next batch. A batch that is cut short is where the log ends: it was never acknowledged.
+/// Reads the next batch. A truncated batch ends the log, because it was never acknowledged.
 fn next_batch(file: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::with_capacity(PREFIX);
     file.take(PREFIX as u64).read_to_end(&mut bytes)?;
@@ -182,7 +182,7 @@ fn next_batch(file: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
     let len = entry_len(&bytes).map_err(|error| invalid(error.to_string()))?;
     if len > MAX_BATCH {
-        return Err(invalid(format!("a batch of {len} bytes, more than {MAX_BATCH}")));
+        return Err(invalid(format!("a batch of {len} bytes exceeds the limit of {MAX_BATCH}")));
     }
     file.take((len - PREFIX) as u64).read_to_end(&mut bytes)?;
     Ok((bytes.len() == len).then_some(bytes))

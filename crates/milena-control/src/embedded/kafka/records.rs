@@ -1,6 +1,5 @@
-//! Records of Apache Kafka's metadata quorum (KRaft), as far as they tell of topics. Each is a frame of its own
-//! (KIP-631): version of the frame, number and version of the type, then the fields as the flexible versions of
-//! Kafka's protocol have them.
+//! Decodes the topic-related records of Kafka's KRaft metadata log. Each record (KIP-631) has a frame
+//! version, a type, a type version, and then fields in Kafka's flexible encoding.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +17,19 @@ const REMOVE_TOPIC: u32 = 9;
 const FRAME_VERSION: u32 = 1;
 /// `ConfigResource.Type.TOPIC`.
 const TOPIC_RESOURCE: i8 = 2;
-/// A partition has no more replicas than this; a longer list is not read.
+/// Maximum length of a replica list.
 const MAX_REPLICAS: u32 = 1 << 16;
 
-/// What a record says of topics.
+/// A metadata record, reduced to what matters for topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRecord {
-    /// A topic was made.
+    /// A topic was created.
     Topic { name: String, id: Uuid },
-    /// A partition was made, or is in a snapshot.
+    /// A partition was created, or is listed in a snapshot.
     Partition { topic: Uuid, index: i32, replicas: Vec<i32>, leader_epoch: i32 },
-    /// A partition changed. A leader that is named, be it none, begins a leader epoch.
+    /// A partition changed. Any leader field, even "no leader", starts a new leader epoch.
     PartitionChange { topic: Uuid, index: i32, replicas: Option<Vec<i32>>, new_leader: bool },
-    /// A topic's setting was set, or reset where there is no value.
+    /// A topic config key was set, or reset if there is no value.
     Config { topic: String, name: String, value: Option<String> },
     /// A topic was deleted.
     RemoveTopic { id: Uuid },
@@ -38,18 +37,18 @@ pub enum MetadataRecord {
     Other,
 }
 
-/// Reads a record's value.
+/// Decodes a record's value.
 ///
 /// # Errors
-/// In words, what is wrong with a record of a type that is read.
+/// The frame is invalid, or a record of a supported type is truncated.
 pub fn decode(value: &[u8]) -> Result<MetadataRecord, String> {
     let mut cursor = Cursor(value);
-    let frame = cursor.unsigned_varint().ok_or("no frame")?;
+    let frame = cursor.unsigned_varint().ok_or("missing frame version")?;
     if frame != FRAME_VERSION {
-        return Err(format!("frame version {frame}, not {FRAME_VERSION}"));
+        return Err(format!("unsupported frame version {frame}; expected {FRAME_VERSION}"));
     }
     let (Some(kind), Some(version)) = (cursor.unsigned_varint(), cursor.unsigned_varint()) else {
-        return Err("no type".to_owned());
+        return Err("missing record type".to_owned());
     };
     let record = match kind {
         TOPIC => topic(&mut cursor),
@@ -59,7 +58,7 @@ pub fn decode(value: &[u8]) -> Result<MetadataRecord, String> {
         REMOVE_TOPIC => cursor.uuid().map(|id| MetadataRecord::RemoveTopic { id }),
         _ => Some(MetadataRecord::Other),
     };
-    record.ok_or_else(|| format!("a record of type {kind}, version {version}, is cut short"))
+    record.ok_or_else(|| format!("a record of type {kind}, version {version}, is truncated"))
 }
 
 fn topic(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
@@ -71,12 +70,12 @@ fn partition(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
     let replicas = cursor.ids()?;
     let (_in_sync, _removing, _adding, _leader) =
         (cursor.ids()?, cursor.ids()?, cursor.ids()?, cursor.i32()?);
-    // What follows, the partition epoch and directories, is for Kafka's controller.
+    // The remaining fields, the partition epoch and directories, matter only to Kafka's controller.
     Some(MetadataRecord::Partition { topic, index, replicas, leader_epoch: cursor.i32()? })
 }
 
 fn partition_change(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
-    /// Tags of the fields that count here.
+    /// Tags of the relevant fields.
     const LEADER: u32 = 1;
     const REPLICAS: u32 = 2;
     /// `NO_LEADER_CHANGE`.
@@ -103,7 +102,7 @@ fn config(cursor: &mut Cursor<'_>) -> Option<MetadataRecord> {
     Some(MetadataRecord::Config { topic, name, value })
 }
 
-/// Reads fields one after the other; none where the bytes end.
+/// Reads consecutive fields. Methods return `None` at the end of the input.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
@@ -131,7 +130,7 @@ impl<'a> Cursor<'a> {
         varint::read_u32(&mut self.0).ok()
     }
 
-    /// A compact string; none within for null.
+    /// Reads a compact nullable string. The inner `None` is null.
     fn string(&mut self) -> Option<Option<String>> {
         match self.unsigned_varint()?.checked_sub(1) {
             None => Some(None),
@@ -139,7 +138,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A compact array of broker ids; null counts as empty.
+    /// Reads a compact array of broker ids, treating null as empty.
     fn ids(&mut self) -> Option<Vec<i32>> {
         let count = self.unsigned_varint()?.saturating_sub(1);
         (count <= MAX_REPLICAS).then_some(())?;

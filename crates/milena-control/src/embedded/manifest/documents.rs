@@ -1,14 +1,14 @@
-//! The documents of a file and the items of a list as pieces of text: what is wrong is said with its line.
+//! Splits a file into documents and list items, keeping line numbers for error messages.
 
 use serde::de::IgnoredAny;
 
-/// A piece of a file, and the lines before it.
+/// A part of a file, with the number of lines before it.
 pub struct Document<'a> {
     pub lines_before: usize,
     pub text: &'a str,
 }
 
-/// What stands between lines of `---`, and each object of JSON.
+/// Splits a file at `---` lines and between concatenated JSON objects.
 pub fn documents(text: &str) -> Vec<Document<'_>> {
     let (mut starts, mut position) = (vec![(0, 0)], 0);
     let mut ends = Vec::new();
@@ -17,7 +17,7 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
             && (rest.is_empty() || rest.starts_with(char::is_whitespace))
         {
             ends.push(position);
-            // An object may begin behind it.
+            // A document may start on the same line.
             starts.push((number, position + 3));
         }
         position += line.len();
@@ -29,7 +29,7 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
 }
 
 impl<'a> Document<'a> {
-    /// The objects of JSON that stand one behind the other; the whole where it is YAML.
+    /// Splits concatenated JSON objects. A YAML document is returned whole.
     fn objects_of_json(self) -> Vec<Document<'a>> {
         if !self.text.trim_start().starts_with('{') {
             return vec![self];
@@ -49,7 +49,8 @@ impl<'a> Document<'a> {
         pieces
     }
 
-    /// The pieces of so many items of a list; each is the whole where they do not stand one below the other.
+    /// Splits a list into its `count` items. If it is not a block sequence, each item maps to the whole
+    /// document.
     pub fn items(&self, count: usize) -> Vec<Document<'a>> {
         let mut starts: Vec<(usize, usize)> = Vec::new();
         let (mut position, mut indentation) = (0, None);
@@ -71,7 +72,7 @@ impl<'a> Document<'a> {
         starts.iter().zip(ends).map(piece).collect()
     }
 
-    /// Line, from 1, on which a field stands: each key is looked for behind the one that holds it.
+    /// Returns the 1-based line of a field, searching for each key after its parent.
     pub fn line_of(&self, field: &[&str]) -> usize {
         let mut found = 0;
         for key in field {

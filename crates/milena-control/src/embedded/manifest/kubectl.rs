@@ -1,17 +1,17 @@
-//! YAML as kubectl reads it, which is not what every reader of YAML does: much of version 1.1, such as `yes`, `010`, `604_800_000` and
-//! merge keys, and less of it elsewhere: `1:30` is a text.
+//! Parses YAML the way kubectl does. It accepts much of YAML 1.1, such as `yes`, `010`, `604_800_000` and
+//! merge keys, but not all: `1:30` is a string.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
-/// A document as the JSON that kubectl makes of it.
+/// Converts a document to the JSON that kubectl would produce.
 ///
 /// # Errors
-/// Where it is no YAML.
+/// The text is not valid YAML.
 pub fn read(text: &str) -> Result<Value, serde_yaml::Error> {
-    // Tabs may stand in JSON where YAML does not take them.
+    // JSON allows tabs in places where YAML does not.
     if text.trim_start().starts_with('{')
         && let Ok(value) = serde_json::from_str(text)
     {
@@ -20,12 +20,12 @@ pub fn read(text: &str) -> Result<Value, serde_yaml::Error> {
     Reader(text).deserialize(serde_yaml::Deserializer::from_str(text))
 }
 
-/// Reads what is within this text.
+/// A deserialization visitor that knows the source text.
 #[derive(Clone, Copy)]
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
-    /// Whether a part of the text stands there without quotes, and nothing says that it is a text.
+    /// Returns whether this slice of the source is unquoted and has no `!!str` tag.
     fn is_plain(self, part: &str) -> bool {
         let Some(start) = part.as_ptr().addr().checked_sub(self.0.as_ptr().addr()) else { return false };
         let around = self.0.get(..start).zip(self.0.get(start.saturating_add(part.len())..));
@@ -47,14 +47,14 @@ impl<'de> Visitor<'de> for Reader<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("what JSON can say")
+        f.write_str("a value that JSON can represent")
     }
 
     fn visit_unit<E>(self) -> Result<Value, E> {
         Ok(Value::Null)
     }
 
-    /// A document without anything in it.
+    /// Handles an empty document.
     fn visit_none<E>(self) -> Result<Value, E> {
         Ok(Value::Null)
     }
@@ -72,14 +72,14 @@ impl<'de> Visitor<'de> for Reader<'_> {
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Value, E> {
-        number(value).ok_or_else(|| E::custom(format_args!("{value} is no number that JSON has")))
+        number(value).ok_or_else(|| E::custom(format_args!("{value} is not a valid JSON number")))
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Value, E> {
         Ok(text.into())
     }
 
-    /// What stands in the file just so.
+    /// Handles a string that appears verbatim in the source.
     fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Value, E> {
         let resolved = if self.is_plain(text) { resolve(text) } else { None };
         Ok(resolved.unwrap_or_else(|| text.into()))
@@ -101,18 +101,18 @@ impl<'de> Visitor<'de> for Reader<'_> {
                 Value::String(key) if key == "<<" => merge(&mut all, value).map_err(A::Error::custom)?,
                 Value::String(key) => _ = all.insert(key, value),
                 Value::Number(_) | Value::Bool(_) => _ = all.insert(key.to_string(), value),
-                _ => return Err(A::Error::custom("the name of a field is a text")),
+                _ => return Err(A::Error::custom("a field name must be a string")),
             }
         }
         Ok(all.into())
     }
 }
 
-/// Puts the fields of one or more maps among others. As with kubectl, what stands further down counts.
+/// Applies a merge key. As in kubectl, later fields override earlier ones.
 fn merge(into: &mut Map<String, Value>, value: Value) -> Result<(), &'static str> {
     match value {
         Value::Object(fields) => into.extend(fields),
-        // Of several the first counts.
+        // In a list of maps, the first takes precedence.
         Value::Array(maps) => {
             for map in maps.into_iter().rev() {
                 let Value::Object(fields) = map else { return Err(MERGED) };
@@ -124,9 +124,9 @@ fn merge(into: &mut Map<String, Value>, value: Value) -> Result<(), &'static str
     Ok(())
 }
 
-const MERGED: &str = "<< takes the fields of an anchor, as in `<<: *name`";
+const MERGED: &str = "<< requires a mapping or a list of mappings, as in `<<: *name`";
 
-/// What of YAML 1.1 is no text, beyond what 1.2 has as well.
+/// Resolves the booleans and numbers that YAML 1.1 has in addition to those of 1.2.
 fn resolve(text: &str) -> Option<Value> {
     match text {
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => return Some(true.into()),
@@ -148,7 +148,7 @@ fn resolve(text: &str) -> Option<Value> {
         Some(other) if other.starts_with('0') => (8, digits),
         _ => (10, digits),
     };
-    // A second sign is none.
+    // Reject a second sign.
     let signed = format!("{sign}{digits}");
     if digits.starts_with(|letter: char| letter.is_ascii_alphanumeric()) {
         if let Ok(value) = i64::from_str_radix(&signed, base) {
@@ -162,7 +162,7 @@ fn resolve(text: &str) -> Option<Value> {
     plain.parse().ok().filter(|_| is_decimal).and_then(number)
 }
 
-/// A number as JSON of Go has it: `1e3` is 1000, which goes where a whole number is expected.
+/// Converts a float as Go's JSON does: `1e3` becomes 1000, which is valid for an integer field.
 fn number(value: f64) -> Option<Value> {
     if value.fract() == 0.0
         && let Ok(whole) = format!("{value:.0}").parse::<i64>()

@@ -1,21 +1,21 @@
-//! What Kubernetes refuses of `spec.listeners`, beyond what nobody could log in by.
+//! Validates `spec.listeners` as Kubernetes does, apart from their authentication config.
 
 use milena_crds::listeners::Listener;
 
-/// Longest name of a listener.
+/// Maximum length of a listener name.
 const LONGEST_NAME: usize = 11;
 
 /// Checks the listeners of a KafkaCluster.
 ///
 /// # Errors
-/// What is wrong, and what is allowed.
+/// A listener is invalid. The message says what is allowed.
 pub fn check(listeners: &[Listener]) -> Result<(), String> {
     for (number, listener) in listeners.iter().enumerate() {
         let Listener { name, port, .. } = listener;
         let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
         if !(1..=LONGEST_NAME).contains(&name.len()) || !name.bytes().all(legal) {
             return Err(format!(
-                "'{name}' is no name of a listener; allowed: up to {LONGEST_NAME} lower-case letters and digits"
+                "'{name}' is not a valid listener name; allowed: up to {LONGEST_NAME} lower-case letters and digits"
             ));
         }
         if *port < 1024 {
@@ -26,7 +26,7 @@ pub fn check(listeners: &[Listener]) -> Result<(), String> {
                 return Err(format!("there are two listeners named {name}"));
             }
             if other.port == *port {
-                return Err(format!("port {port} is that of {} and of {name}: each has its own", other.name));
+                return Err(format!("port {port} is used by both {} and {name}; each listener needs its own port", other.name));
             }
         }
         let has_certificate = listener

@@ -69,7 +69,7 @@ fn what_kubectl_takes_is_taken() {
     assert_eq!(both[1].spec.config["cleanup.policy"].to_string(), "delete");
 
     let json = serde_json::to_string_pretty(&both[0]).unwrap().replace("  ", "\t");
-    assert_eq!(topics(&format!("{json}\n{json}")).len(), 2, "objects of JSON, one behind the other");
+    assert_eq!(topics(&format!("{json}\n{json}")).len(), 2, "concatenated JSON objects");
     assert_eq!(topics(&format!("--- # first\n{TOPIC}...\n--- {json}\n---\n# none\n")).len(), 2);
     assert_eq!(topics(&TOPIC.replace('\n', "\r\n")).len(), 1);
     let wrong = error(&format!("{json}\n{}", json.replace("\"partitions\": 3", "\"partitions\": 0")));
@@ -106,7 +106,7 @@ fn errors_name_file_line_field_and_what_is_allowed() {
     assert!(wrong.starts_with("topic.yaml:7: spec.config.retention.ms: "), "{wrong}");
     let wrong = error(&format!("{CLUSTER}---\n{}", TOPIC.replace("kind: KafkaTopic", "kind: Topic")));
     let kinds = "KafkaCluster, KafkaTopic, KafkaUser, KafkaMirror, KafkaSchema, Secret";
-    assert_eq!(wrong, format!("topic.yaml:10: kind: 'Topic' is not taken here; allowed: {kinds}"));
+    assert_eq!(wrong, format!("topic.yaml:10: kind: 'Topic' is not supported; allowed: {kinds}"));
     let wrong = error(&TOPIC.replace("  partitions: 3", "  partition: 3"));
     assert!(wrong.starts_with("topic.yaml:6: spec.partition: there is no such field; allowed: "), "{wrong}");
     let wrong = error(&TOPIC.replace("  partitions: 3", "  partitions: 3\n  replicas: 65"));
@@ -147,7 +147,7 @@ spec:
       host: 10.0.0.1
 ";
 
-/// A rule for one address would be for all where `hosts` is passed over.
+/// Ignoring a misspelled `hosts` would widen an ACL from one host to all.
 #[test]
 fn a_field_that_does_not_exist_is_found_wherever_it_is() {
     let unknown = |from: &str, to: &str| error(&USER.replace(from, to));
@@ -165,7 +165,7 @@ fn a_field_that_does_not_exist_is_found_wherever_it_is() {
         wrong.starts_with("topic.yaml:8: spec.authorization.superUser: there is no such field"),
         "{wrong}"
     );
-    // What says no more than the default does, and what is empty, is known all the same.
+    // Fields that are empty or equal to their default are still known fields.
     let listener = "{name: a, port: 9092, tls: false, authentication: {type: plain, allowPlainText: false}}";
     let more = format!("{CLUSTER}  authorization:\n  pod: {{labels: {{}}}}\n  listeners: [{listener}]\n");
     assert!(parse(Path::new("cluster.yaml"), &more).is_ok());
@@ -181,7 +181,7 @@ fn files_that_the_first_release_took_are_taken() {
 #[test]
 fn quotas_have_bounds_as_in_kubernetes() {
     let wrong = error(&USER.replace("producerByteRate: 1048576", "producerByteRate: 0"));
-    assert_eq!(wrong, "topic.yaml:6: spec.quotas.producerByteRate: 0 is out of range; allowed: 1 and more");
+    assert_eq!(wrong, "topic.yaml:6: spec.quotas.producerByteRate: 0 is out of range; allowed: 1 or more");
     let wrong = error(&format!("{CLUSTER}  quotas: {{clients: {{app: {{requestPercentage: -1}}}}}}\n"));
     assert!(wrong.starts_with("topic.yaml:8: spec.quotas.clients.app.requestPercentage: -1"), "{wrong}");
 }
@@ -195,8 +195,8 @@ fn listeners_are_refused_as_in_kubernetes() {
     assert_eq!(with("name: other, port: 9093"), None);
     for (second, why) in [
         ("name: plain, port: 9093", "two listeners named plain"),
-        ("name: other, port: 9092", "port 9092 is that of plain and of other"),
-        ("name: My-Own, port: 9093", "'My-Own' is no name"),
+        ("name: other, port: 9092", "port 9092 is used by both plain and other"),
+        ("name: My-Own, port: 9093", "'My-Own' is not a valid listener name"),
         ("name: other, port: 80", "out of range; allowed: 1024 to 65535"),
         (
             "name: other, port: 9093, configuration: {brokerCertChainAndKey: {secretName: tls}}",
@@ -208,7 +208,7 @@ fn listeners_are_refused_as_in_kubernetes() {
     }
 }
 
-/// `kubectl get -o yaml` writes several objects so.
+/// `kubectl get -o yaml` prints several objects as a list.
 #[test]
 fn a_list_is_its_items() {
     let item = |text: &str| format!("- {}", text.trim_end().replace('\n', "\n  "));
@@ -233,7 +233,7 @@ fn what_people_do_not_see_is_named() {
     let wrong = error(&TOPIC.replace("kind: ", "kind:\u{a0}"));
     assert!(wrong.starts_with("topic.yaml:2: there is a no-break space"), "{wrong}");
     let wrong = error(&TOPIC.replace("  cluster", "\tcluster"));
-    assert!(wrong.starts_with("topic.yaml:5: there is a tabulator"), "{wrong}");
+    assert!(wrong.starts_with("topic.yaml:5: there is a tab where"), "{wrong}");
     let wrong = error(&format!("{CLUSTER}---\n```yaml\n{TOPIC}"));
     assert!(wrong.starts_with("topic.yaml:9: ``` is Markdown"), "{wrong}");
 }

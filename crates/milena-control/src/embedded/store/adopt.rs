@@ -1,4 +1,4 @@
-//! Objects for topics that Apache Kafka made in this data directory.
+//! Creates objects for the topics that Apache Kafka created in this data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,8 @@ use crate::embedded::{
 };
 
 impl Store {
-    /// Makes an object for each topic that has none, and brings those in line that Kafka has changed since. The
-    /// answer is the topics that are new here.
+    /// Creates missing KafkaTopics and updates those that Kafka has changed. Returns the ids of the new
+    /// topics.
     pub fn adopt(&mut self, adoption: &Adoption) -> Result<BTreeSet<Uuid>, FileError> {
         let mut new = BTreeSet::new();
         for topic in &adoption.topics {
@@ -39,7 +39,7 @@ impl Store {
         if self.topics.values().any(|object| object.topic_name() == topic.name) {
             warn!(
                 topic = topic.name, topic_id = %topic.id,
-                "not taken over: there is another topic of that name here; delete one of the two"
+                "not adopting a topic because another one has the same name; delete one of the two"
             );
             return Ok(false);
         }
@@ -54,11 +54,11 @@ impl Store {
         let mut object = new_topic(&object_name, spec, topic.id);
         object.metadata.annotations = Some([(ADOPTED.to_owned(), "kafka".to_owned())].into());
         self.put_topic(object)?;
-        info!(topic = topic.name, topic_id = %topic.id, partitions = topic.count(), settings = topic.settings(), "taken over");
+        info!(topic = topic.name, topic_id = %topic.id, partitions = topic.count(), settings = topic.settings(), "adopted a topic from Apache Kafka");
         Ok(true)
     }
 
-    /// Kafka has run since: its settings are the newest, and its partitions may be more.
+    /// Updates a KafkaTopic after Kafka has run, which may have changed its config or added partitions.
     fn update_topic(&mut self, object: &KafkaTopic, topic: &AdoptedTopic) -> Result<(), FileError> {
         let mut changed = object.clone();
         changed.spec.partitions = changed.spec.partitions.max(topic.count());
@@ -70,13 +70,13 @@ impl Store {
             topic = topic.name,
             partitions = changed.spec.partitions,
             settings = topic.settings(),
-            "changed by Apache Kafka"
+            "topic was changed by Apache Kafka"
         );
         changed.metadata.generation = changed.metadata.generation.map(|generation| generation + 1);
         self.put_topic(changed)
     }
 
-    /// Topics that came from Kafka, and that it has deleted since.
+    /// Deletes adopted topics that Kafka has since deleted.
     fn forget_deleted(&mut self, adoption: &Adoption) -> Result<(), FileError> {
         if adoption.position.is_none() {
             return Ok(());
@@ -92,13 +92,13 @@ impl Store {
             .map(|(name, _)| name.clone())
             .collect();
         for name in objects {
-            info!(object = name, "deleted by Apache Kafka");
+            info!(object = name, "topic was deleted by Apache Kafka");
             self.forget(&name)?;
         }
         Ok(())
     }
 
-    /// Kafka sets topics aside that it does not know. Those that are known here get their directories back.
+    /// Restores the directories of known topics that Kafka has marked as stray.
     pub fn take_back_strays(&self, dir: &LogDir) -> Result<(), StorageError> {
         let known = |tp: &TopicPartition, id| {
             self.topics
@@ -106,14 +106,14 @@ impl Store {
                 .any(|object| object.topic_id() == Some(id) && object.topic_name() == tp.topic())
         };
         for partition in dir.restore_strays(known)? {
-            info!(%partition, "was set aside, and is back");
+            info!(%partition, "restored a partition that Kafka had marked as stray");
         }
         Ok(())
     }
 
-    /// After the decisions: the partitions that were taken over are led by the broker that has their logs, in leader
-    /// epochs that are not below what is on disk. What is `new` has been shown to no client, and begins in exactly that
-    /// epoch: Kafka's next one is above it.
+    /// Makes the broker that has the logs the leader of adopted partitions, in a leader epoch no lower than
+    /// the one on disk. Call it after the controller has run. No client has seen the `new` topics, so they
+    /// start in exactly that epoch, and Kafka's next epoch is higher.
     pub fn pin(
         &mut self,
         adoption: &Adoption,
@@ -145,7 +145,7 @@ impl Store {
             self.controller.apply_chunk(chunk, object.spec);
         }
         if let Some(position) = &adoption.position {
-            // Last, so that what is interrupted is done again.
+            // Write this last, so that an interrupted adoption is repeated.
             self.files.put(KAFKA, "metadata", &KafkaRecord { position: position.clone() })?;
             self.kafka_position = Some(position.clone());
         }
@@ -168,20 +168,20 @@ fn led_by(me: Member, leader_epoch: i32, before: &PartitionState) -> PartitionSt
 }
 
 impl AdoptedTopic {
-    /// Its settings for people.
+    /// Formats the config for logs.
     fn settings(&self) -> String {
         let all = self.config.iter().map(|(name, value)| format!("{name}={}", value.as_str()));
         all.collect::<Vec<String>>().join(" ")
     }
 
-    /// Number of partitions, as clients count them.
+    /// Returns the number of partitions that clients see.
     fn count(&self) -> i32 {
         self.partitions.keys().next_back().map_or(1, |last| last.saturating_add(1))
     }
 }
 
 impl Adoption {
-    /// The leader epoch of each partition.
+    /// Returns the leader epoch of each partition.
     fn epochs(&self) -> impl Iterator<Item = (PartitionKey, i32)> {
         self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|(partition, epoch)| {

@@ -1,4 +1,4 @@
-//! KafkaMirrors: the objects with their status, what their Secrets said, and how far each has come.
+//! Stores KafkaMirrors with their status, resolved Secrets and progress.
 
 use std::{
     collections::BTreeMap,
@@ -20,11 +20,11 @@ use uuid::Uuid;
 use super::Store;
 use crate::{Refusal, embedded::files::FileError, mirrors::no_such_mirror};
 
-/// Folders. All may hold passwords.
+/// Directory names. All of them may contain passwords.
 const OBJECTS: &str = "kafkamirrors";
 const APPLIED: &str = "applied-mirrors";
 const RECORDS: &str = "mirrors";
-/// The one object of the last.
+/// Name of the only object in the `mirrors` directory.
 const ALL: &str = "all";
 
 /// All mirrors of this process.
@@ -33,19 +33,19 @@ pub struct StoredMirrors {
     all: BTreeMap<String, StoredMirror>,
     records: MirrorRecords,
     rounds: Mirrors,
-    /// When the first step was taken.
+    /// Time of the first step.
     begun: Option<Instant>,
 }
 
 struct StoredMirror {
-    /// With the newest status.
+    /// The object with its latest status.
     object: Arc<KafkaMirror>,
     applied: Applied,
-    /// The status in its file, and when that was written.
+    /// The status in the file, and when it was written.
     written: Option<(KafkaMirrorStatus, Instant)>,
 }
 
-/// What the files said when they were applied last.
+/// The values from the manifests that were applied last.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Applied {
@@ -56,7 +56,7 @@ struct Applied {
 }
 
 impl Store {
-    /// Reads all that is kept of mirrors.
+    /// Loads all stored mirror state.
     pub(super) fn load_mirrors(&mut self) -> Result<(), FileError> {
         self.mirrors.records = self.files.load(RECORDS)?.pop().unwrap_or_default();
         let applied: Vec<Applied> = self.files.load(APPLIED)?;
@@ -72,13 +72,13 @@ impl Store {
         Ok(())
     }
 
-    /// The KafkaMirrors.
+    /// Returns the KafkaMirrors.
     pub fn mirrors(&self) -> impl Iterator<Item = &KafkaMirror> {
         self.mirrors.all.values().map(|mirror| mirror.object.as_ref())
     }
 
-    /// Makes or changes a KafkaMirror, and answers which of the two. A cut that a client has asked for stays while the file
-    /// says of it what it said before.
+    /// Creates or updates a KafkaMirror, and returns "created" or "configured" if it changed. A cutover that
+    /// a client requested is kept unless the manifest's own cutover fields have changed.
     pub fn apply_mirror(
         &mut self,
         given: &KafkaMirror,
@@ -110,7 +110,7 @@ impl Store {
             Some(_) => "configured",
             None => "created",
         };
-        // The object first: where the second write is lost, the same files are applied again.
+        // Write the object first, so that the manifest is applied again if the second write is lost.
         self.files.put_secret(OBJECTS, &name, &object)?;
         self.files.put_secret(APPLIED, &name, &applied)?;
         self.mirrors.all.insert(name, StoredMirror { object: Arc::new(object), applied, written: None });
@@ -125,7 +125,7 @@ impl Store {
         self.files.remove(APPLIED, name)
     }
 
-    /// Says which cluster is to serve.
+    /// Sets which cluster should serve a mirror's topics.
     pub fn set_serving(&mut self, name: &str, serving: Serving, without_source: bool) -> Result<(), Refusal> {
         let mirror = self.mirrors.all.get_mut(name).ok_or_else(|| no_such_mirror(name))?;
         let mut object = mirror.object.as_ref().clone();
@@ -135,12 +135,13 @@ impl Store {
         Ok(())
     }
 
-    /// Whether there is a KafkaMirror, or what is left of one.
+    /// Returns whether any KafkaMirror, or leftover state of one, exists.
     pub fn has_mirrors(&self) -> bool {
         !self.mirrors.all.is_empty() || !self.mirrors.records.is_empty()
     }
 
-    /// Takes each mirror one step further, and answers when the next is due. Partitions change sides by [`Store::decide`].
+    /// Advances each mirror and returns the time until the next step. [`Store::decide`] switches the
+    /// partitions.
     pub fn step_mirrors(&mut self, reports: &Reports) -> Result<Duration, FileError> {
         let StoredMirrors { all, records, rounds, begun } = &mut self.mirrors;
         let wanted = |mirror: &StoredMirror| WantedMirror {
@@ -171,7 +172,7 @@ impl Store {
         Arc::make_mut(&mut mirror.object).status = Some(status.clone());
         if is_due {
             if let Err(error) = self.files.put_secret(OBJECTS, name, mirror.object.as_ref()) {
-                warn!(mirror = name, %error, "the status in the object's file is old");
+                warn!(mirror = name, %error, "cannot write the KafkaMirror's status to its file");
             }
             mirror.written = Some((status, Instant::now()));
         }
@@ -183,13 +184,14 @@ impl Store {
     }
 }
 
-/// Which cluster is to serve, and whether the cut may do without the source.
+/// Returns which cluster should serve, and whether the cutover may proceed without the source.
 fn wish_of(object: &KafkaMirror) -> (Serving, bool) {
     let note = object.metadata.annotations.as_ref().and_then(|all| all.get(names::CUT_WITHOUT_SOURCE));
     (object.spec.serving, note.is_some_and(|value| value == "true"))
 }
 
-/// The generation counts the annotation, too: a status of the one before says nothing of it.
+/// Sets the spec and the cutover annotation. Both raise the generation, because an older status reflects
+/// neither.
 fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: bool) {
     let is_new = spec != object.spec || without_source != wish_of(object).1;
     object.metadata.generation = object.metadata.generation.map(|generation| generation + i64::from(is_new));
@@ -206,7 +208,7 @@ fn set_annotation(object: &mut KafkaMirror, key: &str, value: Option<impl ToStri
     object.metadata.annotations = Some(all).filter(|all| !all.is_empty());
 }
 
-/// A KafkaMirror as the API server would make it: with a uid and the time.
+/// Creates a KafkaMirror with a uid and creation time, as the API server would.
 fn new_mirror(name: &str, spec: KafkaMirrorSpec) -> KafkaMirror {
     let mut object = KafkaMirror::new(name, spec);
     object.metadata.uid = Some(Uuid::new_v4().to_string());

@@ -1,4 +1,4 @@
-//! KafkaTopics: what clients make, change and delete.
+//! Creates, updates and deletes KafkaTopics.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use super::{Store, TOPICS};
 use crate::{Mirrored, NewTopic, Refusal, check_spelling, embedded::files::FileError};
 
 impl Store {
-    /// Makes a topic, its partitions included.
+    /// Creates a topic with its partitions.
     pub fn create(&mut self, topic: NewTopic) -> Result<Uuid, Refusal> {
         let is_restored = topic.earlier.is_some();
         let (id, object_name) = self.add(topic)?;
         if let Err(error) = self.decide() {
-            // Nothing half done: without its partitions there is no topic.
+            // Roll back, because a topic without partitions is unusable.
             if is_restored {
                 self.remove(&object_name)?;
             } else {
@@ -28,7 +28,8 @@ impl Store {
         Ok(id)
     }
 
-    /// Writes the KafkaTopic of a new topic, and answers the topic's id and the object's name. Partitions follow by [`Store::decide`].
+    /// Writes the KafkaTopic of a new topic, and returns the topic id and object name. [`Store::decide`]
+    /// creates the partitions.
     pub fn add(&mut self, topic: NewTopic) -> Result<(Uuid, String), Refusal> {
         if let Some(replaced) = topic.earlier.as_ref().and_then(|earlier| earlier.replaces) {
             self.soft_delete(replaced)?;
@@ -55,7 +56,8 @@ impl Store {
         Ok((id, object_name))
     }
 
-    /// Refuses a new topic whose logs would lie in the folders of a topic that is there, or of one that `comes` with it.
+    /// Rejects a topic whose directories would collide on a case-insensitive file system with those of an
+    /// existing topic or one in `comes`.
     pub fn check_spelling<'a>(
         &'a self,
         name: &str,
@@ -67,7 +69,7 @@ impl Store {
         check_spelling(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
     }
 
-    /// Writes a new KafkaTopic, as the API server does: with a uid and the time.
+    /// Writes a new KafkaTopic with a uid and creation time.
     pub fn put_new_topic(&mut self, object_name: &str, spec: KafkaTopicSpec) -> Result<Uuid, FileError> {
         let id = Uuid::new_v4();
         self.put_topic(new_topic(object_name, spec, id))?;
@@ -81,7 +83,7 @@ impl Store {
         Ok(())
     }
 
-    /// Changes the KafkaTopic of a topic; what follows from it is decided by [`Store::decide`].
+    /// Edits a topic's KafkaTopic. [`Store::decide`] acts on the change.
     pub fn edit(
         &mut self,
         topic: &str,
@@ -101,7 +103,7 @@ impl Store {
         Ok(self.put_topic(changed)?)
     }
 
-    /// Makes the topic of that id a mirror's.
+    /// Assigns the topic with this id to a mirror.
     pub fn give_to_mirror(&mut self, id: Uuid, mirrored: &Mirrored) -> Result<(), Refusal> {
         let object = self.topics.values().find(|object| object.topic_id() == Some(id));
         let missing =
@@ -111,7 +113,7 @@ impl Store {
         Ok(self.put_topic(object)?)
     }
 
-    /// Deletes the topic of that id; one that is gone is no error. Its data goes by [`Store::decide`].
+    /// Deletes the topic with this id if it exists. [`Store::decide`] records the deletion of its data.
     pub fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
         let Some(name) = self.object_name_of(id) else { return Ok(()) };
         Ok(self.forget(&name)?)
@@ -175,7 +177,7 @@ impl Store {
     }
 }
 
-/// A KafkaTopic as the API server would make it: with a uid and the time.
+/// Creates a KafkaTopic with a uid and creation time, as the API server would.
 pub(super) fn new_topic(object_name: &str, spec: KafkaTopicSpec, id: Uuid) -> KafkaTopic {
     let mut object = KafkaTopic::new(object_name, spec);
     object.metadata.uid = Some(id.to_string());

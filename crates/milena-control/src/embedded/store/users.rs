@@ -1,4 +1,4 @@
-//! Users: what people apply and clients change. What passwords are checked against is in one file, which nobody else may read.
+//! Stores users and quotas. SCRAM credentials are in a single file that only its owner can read.
 
 use milena_auth::acl::AclRule;
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
@@ -15,11 +15,11 @@ use crate::{
 const USERS: &str = "kafkausers";
 const CREDENTIALS: &str = "credentials";
 const QUOTAS: &str = "quotas";
-/// The one object of each of these two folders.
+/// Name of the only object in the `credentials` and `quotas` directories.
 const ALL: &str = "all";
 
 impl Store {
-    /// Reads all that is kept of users.
+    /// Loads users, credentials and quotas.
     pub(super) fn load_users(&mut self) -> Result<(), FileError> {
         for user in self.files.load::<KafkaUser>(USERS)? {
             self.show_user(user);
@@ -31,12 +31,12 @@ impl Store {
         Ok(())
     }
 
-    /// The KafkaUser of that name.
+    /// Returns the KafkaUser with this object name.
     pub fn user(&self, object: &str) -> Option<&KafkaUser> {
         self.users.get(object)
     }
 
-    /// What a user's passwords are checked against.
+    /// Returns a user's SCRAM credentials.
     pub fn credentials_of(&self, user: &str) -> Option<&UserCredentials> {
         self.credentials.get(user)
     }
@@ -49,7 +49,7 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes a KafkaUser; one that is gone is no error.
+    /// Deletes a KafkaUser if it exists.
     pub fn remove_user(&mut self, object: &str) -> Result<(), FileError> {
         if self.users.contains_key(object) {
             self.files.remove(USERS, object)?;
@@ -64,7 +64,7 @@ impl Store {
         self.users.insert(object.metadata.name.clone().unwrap_or_default(), object);
     }
 
-    /// Changes the KafkaUser of a user, which is made where there is none, and goes where it says nothing any more.
+    /// Edits a user's KafkaUser, creating it if needed and deleting it if it becomes empty.
     pub fn alter_user(&mut self, user: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let is_of = |(_, object): &(&String, &KafkaUser)| object.user_name() == user;
         let objects: Vec<String> = self.users.iter().filter(is_of).map(|(name, _)| name.clone()).collect();
@@ -76,7 +76,7 @@ impl Store {
             .cloned()
             .or_else(free)
             .ok_or_else(|| {
-                let message = format!("No KafkaUser can be made for user '{user}': its names are taken.");
+                let message = format!("Cannot create a KafkaUser for user '{user}': all candidate object names are taken.");
                 Refusal::new(kafka_protocol::ResponseError::PolicyViolation, message)
             })?;
         self.edit_user(&first, new_spec(&cluster, &first, user), edit)?;
@@ -98,7 +98,7 @@ impl Store {
         Ok(())
     }
 
-    /// Changes quotas, where they belong.
+    /// Changes quotas, in the user's KafkaUser or among the shared quotas.
     pub fn alter_quotas(&mut self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
         let mut shared = self.quotas.clone();
         match entity.user {
@@ -110,7 +110,7 @@ impl Store {
         Ok(self.put_quotas(shared)?)
     }
 
-    /// Puts other quotas in the place of those that belong to no single user.
+    /// Replaces the quotas that belong to no single user.
     pub fn put_quotas(&mut self, quotas: SharedQuotas) -> Result<(), FileError> {
         self.files.put(QUOTAS, ALL, &quotas)?;
         self.quotas = quotas;
@@ -118,7 +118,7 @@ impl Store {
         Ok(())
     }
 
-    /// Changes what a user's passwords are checked against.
+    /// Changes a user's SCRAM credentials.
     pub fn alter_credentials(&mut self, user: &str, edit: &CredentialEdit) -> Result<(), FileError> {
         let mut all = self.credentials.clone();
         match edited_credentials(all.get(user), user, edit) {
@@ -138,16 +138,16 @@ impl Store {
     }
 }
 
-/// Why nobody could meet a rule, if nobody could.
+/// Rejects an ACL rule that could never match.
 pub fn check_rule(rule: &AclRule) -> Result<(), String> {
     if rule.host != "*" && rule.host.parse::<std::net::IpAddr>().is_err() {
-        return Err(format!("host '{}' is no address; allowed: * or an IP address", rule.host));
+        return Err(format!("host '{}' is not a valid address; allowed: * or an IP address", rule.host));
     }
     if rule.resource.name.is_none() && rule.resource.kind != milena_crds::user::AclResourceType::Cluster {
         return Err("the resource has no name; allowed: a name, or * for all".to_owned());
     }
     if rule.operations.is_empty() {
-        return Err("there are no operations".to_owned());
+        return Err("the rule has no operations".to_owned());
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Kubernetes RBAC: the API server says what whom it knows may do in the cluster's namespace, on resources that exist for this
-//! alone.
+//! Authorizes Kubernetes identities with RBAC. Access reviews run in the cluster's namespace, against virtual
+//! resources that exist only for this purpose.
 
 use std::{
     collections::HashMap,
@@ -30,43 +30,43 @@ use tracing::{info, warn};
 use super::memory::Memory;
 use crate::auth::ApiClient;
 
-/// The last answers. Apache Kafka passes over such a file.
+/// File with the last access review results. Apache Kafka ignores it.
 const FILE: &str = "last-known-rights";
 /// API group of the resources.
 const GROUP: &str = "kafka.milena.dev";
-/// Questions about one user at a time.
+/// Maximum number of concurrent access reviews per user.
 const AT_A_TIME: usize = 16;
-/// Most names that one request asks about; lists leave out the others.
+/// Maximum number of names reviewed for one request. Lists omit the remaining names.
 const MOST_NAMES: usize = 1000;
-/// A request waits for an answer no longer.
+/// Time limit for one access review.
 const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
-/// An API server that has not answered is asked again after so long.
+/// Time after a failed access review during which none is sent.
 const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
-/// What is known is looked over so often.
+/// Interval between checks for cached results that need a refresh.
 const LOOKS: Duration = Duration::from_secs(1);
 
-/// Whom the questions go to; answers whether the user may.
+/// Runs an access review and returns whether the operation is allowed.
 pub type Reviewer =
     Arc<dyn Fn(&Principal, &AccessReview) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
 
-/// The API server, and what it has said.
+/// The RBAC authorizer, with its cache of access review results.
 pub struct Kubernetes {
     reviewer: Reviewer,
     users: Mutex<HashMap<Arc<str>, Arc<Granted>>>,
-    /// What holds where there is no answer.
+    /// Saved results, used while the API server is unavailable.
     memory: Memory,
     begun: Instant,
-    /// Until when it is not asked, because it did not answer.
+    /// End of the backoff after a failed access review.
     silent_until: Mutex<Option<Instant>>,
 }
 
-/// What the API server lets one user do.
+/// The cached RBAC results of one user.
 pub struct Granted {
     principal: Principal,
     answers: RwLock<RbacCache>,
-    /// Counts answers that were other ones before.
+    /// Number of times that a result has changed.
     changes: AtomicU64,
-    /// Many connections of one user have the same questions.
+    /// Serializes reviews, because the connections of one user need the same ones.
     asking: tokio::sync::Mutex<()>,
     asked: Weak<Kubernetes>,
 }
@@ -78,7 +78,7 @@ impl std::fmt::Debug for Granted {
 }
 
 impl Kubernetes {
-    /// Asks the API server about rights in that namespace. Its answers are kept in that folder, too.
+    /// Creates an authorizer that reviews access in `namespace` and saves the results in `folder`.
     pub fn new(client: ApiClient, namespace: &str, folder: &Path) -> Arc<Kubernetes> {
         let namespace = namespace.to_owned();
         let reviewer = move |principal: &Principal, question: &AccessReview| {
@@ -89,7 +89,7 @@ impl Kubernetes {
         Kubernetes::with(Arc::new(reviewer), folder)
     }
 
-    /// Asks whomever.
+    /// Creates an authorizer with a custom reviewer.
     pub fn with(reviewer: Reviewer, folder: &Path) -> Arc<Kubernetes> {
         Arc::new(Kubernetes {
             reviewer,
@@ -100,7 +100,7 @@ impl Kubernetes {
         })
     }
 
-    /// What is known of a user.
+    /// Returns the cache entry of a user, creating it if needed.
     pub(super) fn granted_to(self: &Arc<Self>, principal: &Principal) -> Arc<Granted> {
         let mut users = self.users.lock();
         if let Some(known) = users.get(principal.name()).filter(|known| known.principal == *principal) {
@@ -117,18 +117,18 @@ impl Kubernetes {
         granted
     }
 
-    /// The API server's answer. While it gives none it is not asked again and again.
+    /// Runs an access review, or fails at once during the backoff after a failure.
     async fn review(&self, principal: &Principal, question: &AccessReview) -> Result<bool, String> {
         if self.silent_until.lock().is_some_and(|until| Instant::now() < until) {
-            return Err("it has just not answered".to_owned());
+            return Err("backing off after a failed access review".to_owned());
         }
         let answer = timeout(ACCESS_REVIEW_TIMEOUT, (self.reviewer)(principal, question)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ACCESS_REVIEW_TIMEOUT:?}")));
+        let answer = answer.unwrap_or_else(|_| Err(format!("access review timed out after {ACCESS_REVIEW_TIMEOUT:?}")));
         *self.silent_until.lock() = answer.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
         answer
     }
 
-    /// What is known to be allowed to each user who is connected.
+    /// Returns the cached grants of all connected users as ACL bindings.
     pub fn allowed(&self) -> Vec<Binding> {
         let users: Vec<Arc<Granted>> = self.users.lock().values().cloned().collect();
         let of_user = |granted: Arc<Granted>| {
@@ -138,7 +138,7 @@ impl Kubernetes {
         users.into_iter().flat_map(of_user).collect()
     }
 
-    /// Asks again what is allowed to whoever is connected, and forgets the others, for ever.
+    /// Refreshes the results of connected users and evicts the other users. Never returns.
     pub async fn keep_fresh(self: Arc<Self>) {
         let mut looks = interval(LOOKS);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -170,11 +170,11 @@ impl Kubernetes {
             match errors.first() {
                 Some(error) if !is_away => {
                     is_away = true;
-                    warn!(%error, "the API server does not say what users may do: its last answers hold");
+                    warn!(%error, "RBAC access reviews failed; using cached results");
                 }
                 None if is_away && asked > 0 => {
                     is_away = false;
-                    info!("the API server says again what users may do");
+                    info!("RBAC access reviews are working again");
                 }
                 _ => {}
             }
@@ -184,17 +184,17 @@ impl Kubernetes {
 }
 
 impl Granted {
-    /// How often an answer was another one than before.
+    /// Returns the number of times that a result has changed.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether an operation is allowed; none where that is not known.
+    /// Returns whether an operation is allowed, or `None` if no result is cached.
     pub(super) fn allows(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Option<bool> {
         self.answers.read().may(operation, kind, name)
     }
 
-    /// Asks whether an operation is allowed on all names, and where it is not, on these.
+    /// Reviews an operation for all names first and, if that is denied, for each of `names`.
     pub(super) async fn learn(&self, operation: AclOperation, kind: AclResourceType, names: Vec<Arc<str>>) {
         let Some(asked) = self.asked.upgrade() else { return };
         let _turn = self.asking.lock().await;
@@ -211,12 +211,12 @@ impl Granted {
 
     async fn ask_all(&self, questions: Vec<AccessReview>) {
         let answers = stream::iter(questions).map(|question| async move { self.ask(&question).await });
-        // What was never answered stays unknown, and is not allowed until it is.
+        // A failed review leaves no result, so the operation is denied until a review succeeds.
         answers.buffer_unordered(AT_A_TIME).for_each(|_| async {}).await;
     }
 
     async fn ask(&self, question: &AccessReview) -> Result<(), String> {
-        let asked = self.asked.upgrade().ok_or("the broker stops")?;
+        let asked = self.asked.upgrade().ok_or("the broker is shutting down")?;
         let (memory, user) = (&asked.memory, self.principal.name());
         let answer = asked.review(&self.principal, question).await;
         let allowed = match answer {
@@ -234,7 +234,7 @@ impl Granted {
     }
 }
 
-/// The same as an access control list would say it.
+/// Converts an RBAC grant to the equivalent ACL binding.
 fn binding(user: &str, question: &AccessReview) -> Binding {
     let name = match (&question.name, question.kind) {
         (Some(name), _) => name,
@@ -273,7 +273,7 @@ fn review(namespace: &str, principal: &Principal, question: &AccessReview) -> Lo
     }
 }
 
-/// What a kind of resources is called in Roles.
+/// Returns the resource name that Roles use for a resource type.
 fn resource(kind: AclResourceType) -> &'static str {
     match kind {
         AclResourceType::Topic => "topics",

@@ -1,4 +1,4 @@
-//! The API server's last answers, in a file that nobody else may read.
+//! Saves the last access review results in a file that only its owner can read.
 
 use std::{
     path::PathBuf,
@@ -15,7 +15,7 @@ use tracing::warn;
 /// Largest file that is read, in bytes.
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// What is remembered of all users.
+/// The saved grants of all users.
 pub struct Memory {
     file: PathBuf,
     answers: Mutex<SavedGrants>,
@@ -23,7 +23,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// What that file has.
+    /// Loads the grants from `file`.
     pub fn of(file: PathBuf) -> Memory {
         let kept = private_file::read(&file, MAX_BYTES).and_then(|found| {
             let kept: Option<Vec<SavedGrant>> =
@@ -31,19 +31,19 @@ impl Memory {
             Ok(kept.unwrap_or_default())
         });
         let kept = kept.unwrap_or_else(|error| {
-            warn!(file = %file.display(), %error, "what the API server allowed to users cannot be read");
+            warn!(file = %file.display(), %error, "cannot read the saved RBAC grants; ignoring them");
             Vec::new()
         });
         let answers = Mutex::new(kept.into_iter().collect());
         Memory { file, answers, is_new: AtomicBool::new(false) }
     }
 
-    /// Whether this was allowed when it was asked last.
+    /// Returns whether the last review allowed this access.
     pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.answers.lock().allows(user, question)
     }
 
-    /// Notes what the API server has just said.
+    /// Records the result of a review.
     pub fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
         let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() / 3600);
         if self.answers.lock().note(user, question, allowed, hour) {
@@ -51,7 +51,7 @@ impl Memory {
         }
     }
 
-    /// Writes what is new.
+    /// Writes the file if the grants have changed.
     pub async fn keep(&self) {
         if !self.is_new.swap(false, Ordering::AcqRel) {
             return;
@@ -59,7 +59,7 @@ impl Memory {
         let (file, kept) = (self.file.clone(), self.answers.lock().kept());
         let written = spawn_blocking(move || private_file::replace(&file, &serde_json::to_vec(&kept)?)).await;
         if let Ok(Err(error)) = written {
-            warn!(file = %self.file.display(), %error, "rights are not kept for a start without the API server");
+            warn!(file = %self.file.display(), %error, "cannot save RBAC grants for a restart during an API server outage");
         }
     }
 }

@@ -65,7 +65,7 @@ fn decisions_hold_until_rights_change() {
     authorizer.follow(&alice(&["others"]), false);
     let after = peer.rights(&authorizer);
     assert!(after.stamp() != before.stamp() && !after.allow(READ, TOPIC, "orders"));
-    // Another login is somebody else.
+    // Re-authenticating as another user changes the permissions.
     peer.peer.principal.store(Arc::new(Principal::user("bob")));
     assert!(!peer.rights(&authorizer).allow(READ, TOPIC, "others"));
 }
@@ -91,7 +91,7 @@ fn what_no_rule_names_may_be_for_everybody() {
     assert!(rights.allow(READ, TOPIC, "others") && !rights.allow(READ, TOPIC, "orders"));
 }
 
-/// An API server that lets one ServiceAccount read one topic as long as that is so, and counts what it is asked.
+/// Returns a fake authorizer that allows reading the topic in `allows`, and counts reviews in `asked`.
 fn kubernetes(folder: &Path, allows: Arc<ArcSwapOption<String>>, asked: Arc<AtomicUsize>) -> Arc<Kubernetes> {
     let reviewer = move |principal: &Principal, question: &AccessReview| {
         asked.fetch_add(1, Ordering::Relaxed);
@@ -121,7 +121,7 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
         rights.learn(READ, TOPIC, ["orders", "others"]).await;
         assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
     }
-    assert_eq!(asked.load(Ordering::Relaxed), 3, "of all topics, and of each");
+    assert_eq!(asked.load(Ordering::Relaxed), 3, "one review for all topics and one per name");
     let granted = authorizer.granted();
     assert_eq!(granted.len(), 1, "as kafka-acls.sh shows it: {granted:?}");
     assert_eq!((granted[0].name.as_str(), granted[0].operation), ("orders", READ));
@@ -131,8 +131,8 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     let rights = peer.rights(&authorizer);
     assert!(rights.stamp() != stamp);
     rights.learn(READ, TOPIC, ["orders"]).await;
-    assert!(!rights.allow(READ, TOPIC, "orders"), "the right is gone within a minute");
-    // Kubernetes is not asked about users that it does not have, whatever their names.
+    assert!(!rights.allow(READ, TOPIC, "orders"), "the grant is revoked within a minute");
+    // Non-Kubernetes principals are never reviewed, even with a ServiceAccount's name.
     let before = asked.load(Ordering::Relaxed);
     let rights = super::tests::peer(account).rights(&authorizer);
     rights.learn(READ, TOPIC, ["orders"]).await;
@@ -140,7 +140,7 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     assert_eq!(asked.load(Ordering::Relaxed), before);
 }
 
-/// A broker's start, with an API server that answers or is away.
+/// Simulates a broker start while the API server is up or down.
 fn started(folder: &Path, answers: bool) -> (Authorizer, Arc<Kubernetes>) {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
@@ -160,7 +160,7 @@ async fn kubernetes_is_asked_about_topics_that_a_group_finds() {
     let account = Principal::user("system:serviceaccount:shop:orders");
     let rights = peer(account.in_groups(vec!["system:authenticated".to_owned()])).rights(&authorizer);
     let mut found = BTreeSet::from(["orders", "others"].map(str::to_owned));
-    // In a thread of its own, as groups do it.
+    // Use a blocking thread, as groups do.
     let visible = tokio::task::spawn_blocking(move || {
         rights.keep_visible(&mut found);
         found

@@ -17,10 +17,10 @@ use milena_protocol::{
 use super::unavailable;
 use crate::peers::Peers;
 
-/// How long an answer may take.
+/// Time limit for a response.
 const ANSWER: Duration = Duration::from_secs(7);
 
-/// Asks about one share partition.
+/// Sends a request for one share partition to `broker`.
 pub async fn ask(
     peers: &Peers,
     broker: i32,
@@ -29,7 +29,7 @@ pub async fn ask(
 ) -> Result<State, Refusal> {
     let (group_id, topic_id, partition) =
         (StrBytes::from_string(key.group_id.to_string()), key.topic_id, key.partition);
-    // The five APIs have one form, and types of their own.
+    // The five APIs have the same shape but distinct types.
     macro_rules! exchange {
         ($module:ident::$request:ident, $topic:ident, $version:literal, $partition:expr) => {{
             let topics = vec![$module::$topic { topic_id, partitions: vec![$partition] }];
@@ -38,7 +38,7 @@ pub async fn ask(
             let answer = answer.map_err(|why| unavailable(format!("broker {broker}: {why}")))?;
             let result = answer.results.into_iter().flat_map(|topic| topic.partitions).next();
             let result =
-                result.ok_or_else(|| unavailable(format!("broker {broker} has answered nothing")))?;
+                result.ok_or_else(|| unavailable(format!("broker {broker} returned an empty response")))?;
             if let Some(code) = ResponseError::try_from_code(result.error_code) {
                 return Err(Refusal::new(code, result.error_message.as_deref().unwrap_or_default()));
             }

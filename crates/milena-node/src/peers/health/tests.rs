@@ -6,13 +6,13 @@ use crate::testing::broker_info;
 const ROUND: Duration = Duration::from_millis(500);
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// A picture of brokers 0 to 2, of which these are up.
+/// Returns an image of brokers 0 to 2, of which `alive` are up.
 fn image(alive: &[i32]) -> Arc<ClusterImage> {
     let brokers = (0..3).map(|id| (id, broker_info(alive.contains(&id)))).collect();
     Arc::new(ClusterImage { brokers, ..ClusterImage::default() })
 }
 
-/// The same, in which that broker leads a partition.
+/// Like `image`, with one partition that `leader` leads.
 fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
     let mut image = image(alive).as_ref().clone();
     let state = format!(
@@ -43,7 +43,7 @@ fn key(partition: i32) -> PartitionKey {
     PartitionKey { topic_id: uuid::Uuid::from_u128(7), partition }
 }
 
-/// The brokers that lead, as clients are told.
+/// Returns the brokers that clients see as alive.
 fn shown(health: &Health, now: Instant) -> Vec<i32> {
     let shown = health.shown(&image(&[0, 1, 2]), now);
     (0..3).filter(|id| shown.live_broker(*id).is_some()).collect()
@@ -63,7 +63,7 @@ fn a_broker_that_hangs_up_leads_nothing_for_a_moment_or_until_it_is_there_again(
     health.on_answer(2);
     assert_eq!(shown(&health, now), [0, 2]);
     assert_eq!(health.elections(now), [(1, now + ELECTION), (7, now + ELECTION)]);
-    assert_eq!(shown(&health, now + LEADS_NOTHING), [0, 1, 2], "by now the picture says it");
+    assert_eq!(shown(&health, now + LEADS_NOTHING), [0, 1, 2], "the image applies again");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_broker_that_is_down_is_listed_for_a_while_whether_it_led_or_not() {
     assert_eq!(listed(&health, now + LISTED / 2), [false, true, false], "2 was down before");
     assert_eq!(listed(&health, now + LISTED), [false; 3]);
     health.on_picture(&image(&[0, 1]), now);
-    assert_eq!(listed(&health, now), [false; 3], "the picture lists it");
+    assert_eq!(listed(&health, now), [false; 3], "the image lists it");
 }
 
 #[test]
@@ -137,8 +137,8 @@ fn a_follower_that_had_no_reason_to_call_is_not_silent() {
         (0..count).for_each(|_| health.on_round(&expected, ROUND, SILENCE));
         health.belief(1, &key(0)) == PeerHealth::Well
     };
-    assert!(rounds(&[], 9) && rounds(&[1], 3), "its time begins with what it follows");
-    assert!(rounds(&[2], 1) && rounds(&[1], 3), "and anew when it was away");
+    assert!(rounds(&[], 9) && rounds(&[1], 3), "the timer starts when it begins to follow");
+    assert!(rounds(&[2], 1) && rounds(&[1], 3), "and restarts after a gap");
     assert!(!rounds(&[1], 1));
 }
 
@@ -170,7 +170,7 @@ fn the_dead_are_left_to_the_operator_for_a_moment() {
     assert_eq!(due, begun + OPERATOR_FIRST);
     health.on_time(due);
     assert_eq!((health.belief(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
-    // It has called, and is gone again: that is another death.
+    // A broker that reconnects and disappears again counts as a new death.
     assert!(health.on_call(1, due));
     health.on_no_process(1, &led_by(1, &[1, 2]), due);
     assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);

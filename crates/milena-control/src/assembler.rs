@@ -33,11 +33,11 @@ pub struct Assembler {
     image: ClusterImage,
     /// Sequence number of the next image.
     sequence: AtomicU64,
-    topics: HashMap<Uuid, Named>,
+    topics: HashMap<Uuid, TopicEntry>,
     states: HashMap<Uuid, BTreeMap<i32, PartitionState>>,
     remote: BTreeMap<PartitionKey, RemoteState>,
     /// Last contents of each KafkaPartitions object, for computing what an update changes.
-    objects: HashMap<String, Texts>,
+    objects: HashMap<String, PartitionsEntry>,
     /// The etcd restore that the KafkaCluster declares.
     declared: Option<String>,
     /// Zone config of the KafkaCluster. `node_ranges` has the address ranges that the operator read from
@@ -46,7 +46,7 @@ pub struct Assembler {
     node_ranges: RangesByZone,
 }
 
-struct Named {
+struct TopicEntry {
     name: Arc<str>,
     config: Config,
     replicas: Option<i32>,
@@ -57,7 +57,7 @@ struct Named {
 }
 
 #[derive(Default)]
-struct Texts {
+struct PartitionsEntry {
     spec: KafkaPartitionsSpec,
     deleted: BTreeSet<Uuid>,
     held: BTreeSet<PartitionKey>,
@@ -103,7 +103,7 @@ impl Assembler {
     pub fn set_zones(&mut self, zones: Zones) {
         if self.zones != zones {
             self.zones = zones;
-            self.show_zones();
+            self.update_zones();
         }
     }
 
@@ -111,11 +111,11 @@ impl Assembler {
     pub fn set_node_ranges(&mut self, ranges: RangesByZone) {
         if self.node_ranges != ranges {
             self.node_ranges = ranges;
-            self.show_zones();
+            self.update_zones();
         }
     }
 
-    fn show_zones(&mut self) {
+    fn update_zones(&mut self) {
         self.image.zones = Arc::new(ClientZones::new(&self.zones, &self.node_ranges));
     }
 
@@ -161,7 +161,7 @@ impl Assembler {
     pub fn apply_topic_expecting(&mut self, topic: &KafkaTopic, min_partitions: i32) {
         let Some(id) = topic.topic_id() else { return };
         let (mirror, origin) = read_annotations(topic);
-        let named = Named {
+        let named = TopicEntry {
             name: Arc::from(topic.topic_name()),
             config: topic.spec.config.clone(),
             replicas: topic.spec.replicas,
@@ -203,7 +203,7 @@ impl Assembler {
         let held = spec.not_settled(self.declared.as_deref()).filter_map(|key| key.parse().ok()).collect();
         let old = self.objects.remove(&name).unwrap_or_default();
         let away = away(&spec, &old);
-        let new = Texts { spec, deleted, held, away };
+        let new = PartitionsEntry { spec, deleted, held, away };
         let mut touched = BTreeSet::new();
         for id in old.away.keys().filter(|id| !new.away.contains_key(*id)) {
             let elsewhere = self.objects.values().find_map(|object| object.away.get(id));
@@ -240,7 +240,9 @@ impl Assembler {
                     self.states.entry(key.topic_id).or_default().insert(key.partition, state);
                     touched.insert(key.topic_id);
                 }
-                Err(error) => warn!(object = name, partition = %key, %error, "ignoring an invalid partition state"),
+                Err(error) => {
+                    warn!(object = name, partition = %key, %error, "ignoring an invalid partition state")
+                }
             }
         }
         self.update_remote(&old.spec.remote, &new.spec.remote, &mut touched);
@@ -327,7 +329,7 @@ impl Assembler {
 }
 
 /// Parses an object's soft-deleted topics, reusing those that are unchanged since `old`.
-fn away(spec: &KafkaPartitionsSpec, old: &Texts) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
+fn away(spec: &KafkaPartitionsSpec, old: &PartitionsEntry) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
     let read = |(key, text): (&String, &String)| {
         let id = Uuid::parse_str(key).ok()?;
         let known = old.away.get(&id).filter(|_| old.spec.restorable.get(key) == Some(text));

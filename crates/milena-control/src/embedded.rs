@@ -37,14 +37,14 @@ use tokio::{
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{Answered, ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, Refusal};
+use super::{ConfigChanges, ControlPlane, IsrChange, Mirrored, NewTopic, OutcomeCallback, Refusal};
 use crate::{
     cluster::{BrokerInfo, ClusterImage, Entity},
     listeners::WantedListeners,
     mirrors::without_secrets,
+    partition_requests,
     quotas::{QuotaChanges, QuotaEntity},
     users::{AclChanges, CredentialEdit, UserEdit},
-    wanted,
 };
 
 use files::{FileError, ObjectFiles};
@@ -344,8 +344,8 @@ impl ControlPlane for Embedded {
         Box::pin(async move {
             self.change(|store| {
                 store.edit(&name, |topic| {
-                    if let Some(annotations) = wanted::growth(topic, count, &assignment)? {
-                        wanted::annotate(topic, annotations);
+                    if let Some(annotations) = partition_requests::growth(topic, count, &assignment)? {
+                        partition_requests::annotate(topic, annotations);
                         topic.spec.partitions = count;
                     }
                     Ok(())
@@ -446,8 +446,8 @@ impl ControlPlane for Embedded {
             self.change(|store| {
                 store.edit(&name, |topic| {
                     let replicas = replicas.or(topic.spec.replicas);
-                    let annotations = wanted::reassignment(topic, &moves, replicas);
-                    wanted::annotate(topic, annotations);
+                    let annotations = partition_requests::reassignment(topic, &moves, replicas);
+                    partition_requests::annotate(topic, annotations);
                     topic.spec.replicas = replicas;
                     Ok(())
                 })
@@ -455,7 +455,11 @@ impl ControlPlane for Embedded {
         })
     }
 
-    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, mut answered: Answered<'a>) -> BoxFuture<'a, ()> {
+    fn change_isr<'a>(
+        &'a self,
+        changes: Vec<IsrChange>,
+        mut answered: OutcomeCallback<'a>,
+    ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let outcomes = block_in_place(|| {
                 let mut store = self.store.lock();

@@ -37,22 +37,22 @@ use crate::{
     users::{AclChanges, CredentialEdit},
 };
 
+pub use case_collision::check_case_collision;
 pub use lineage::Lineage;
 pub use mirrored::{Mirrored, Origin};
-pub use spelling::check_spelling;
 
 pub mod assembler;
+mod case_collision;
 pub mod cluster;
 pub mod embedded;
 mod lineage;
 pub mod listeners;
 pub mod mirrored;
 pub mod mirrors;
+pub mod partition_requests;
 pub mod private_file;
 pub mod quotas;
-mod spelling;
 pub mod users;
-pub mod wanted;
 
 /// Maximum number of topics that are created concurrently.
 const TOPICS_AT_ONCE: usize = 32;
@@ -137,7 +137,7 @@ pub trait ControlPlane: Send + Sync {
 
     /// Changes the ISRs of partitions that this broker leads, each by compare-and-swap (rule 1). Calls
     /// `answered` with each change's index and outcome as soon as it is known.
-    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()>;
+    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
 
     /// Records whether partitions that this broker leads have records in the bucket (rule 18). Changes from a former leader
     /// are ignored, so a change counts only once the image shows it. The default refuses, so no segment is uploaded and none
@@ -232,7 +232,7 @@ pub struct IsrChange {
 }
 
 /// A callback that receives the index and outcome of each change.
-pub type Answered<'a> = Box<dyn FnMut(usize, Outcome) + Send + 'a>;
+pub type OutcomeCallback<'a> = Box<dyn FnMut(usize, Outcome) + Send + 'a>;
 
 /// Config keys to set or, if the value is `None`, to reset to their default.
 pub type ConfigChanges = BTreeMap<String, Option<String>>;
@@ -251,14 +251,14 @@ pub struct NewTopic {
     /// Topic config overrides.
     pub config: Config,
     /// The soft-deleted topic to restore, if any.
-    pub earlier: Option<Earlier>,
+    pub earlier: Option<TopicRestore>,
     /// The source topic, if this topic is mirrored.
     pub mirrored: Option<Mirrored>,
 }
 
 /// A soft-deleted topic to restore.
 #[derive(Clone, Debug)]
-pub struct Earlier {
+pub struct TopicRestore {
     /// Topic id.
     pub id: Uuid,
     /// Id of the existing topic that it replaces.
@@ -299,3 +299,23 @@ impl Refusal {
         Refusal { code, message: message.into() }
     }
 }
+
+/// Former name of [`TopicRestore`].
+#[deprecated(note = "renamed to `TopicRestore`")]
+pub type Earlier = TopicRestore;
+
+/// Former name of [`OutcomeCallback`].
+#[deprecated(note = "renamed to `OutcomeCallback`")]
+pub type Answered<'a> = OutcomeCallback<'a>;
+
+/// Former name of [`check_case_collision`].
+///
+/// # Errors
+/// As that function.
+#[deprecated(note = "renamed to `check_case_collision`")]
+pub fn check_spelling<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
+    check_case_collision(name, others)
+}
+
+#[doc(hidden)]
+pub use partition_requests as wanted;

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_served_is_refused_as_a_whole() {
+    fn one_invalid_listener_rejects_the_whole_config() {
         let why = |value: serde_json::Value| read(value.to_string().as_bytes()).unwrap_err();
         let plain = |name: &str, port: u16| json!({"name": name, "port": port});
         let good = json!({"listeners": [plain("plain", 9092), plain("other", 9093)]});
@@ -71,7 +71,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_that_is_written_there_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read(&bytes);
         }
     }

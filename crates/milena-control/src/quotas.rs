@@ -17,14 +17,14 @@ const OTHERS: &str = "<default>";
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
     /// The user, or `None` if the quota does not depend on it.
-    pub user: Option<Whose>,
+    pub user: Option<QuotaSubject>,
     /// The client id, or `None` if the quota does not depend on it.
-    pub client: Option<Whose>,
+    pub client: Option<QuotaSubject>,
 }
 
 /// A specific user or client id, or the default entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Whose {
+pub enum QuotaSubject {
     /// The default for all that have no quota of their own.
     Others,
     /// A specific name.
@@ -98,25 +98,25 @@ fn change(quotas: &mut Quotas, changes: &QuotaChanges) {
     changes.iter().for_each(|(quota, value)| quota.set(quotas, *value));
 }
 
-fn key(client: &Whose) -> &str {
+fn key(client: &QuotaSubject) -> &str {
     match client {
-        Whose::Others => OTHERS,
-        Whose::Named(id) => id,
+        QuotaSubject::Others => OTHERS,
+        QuotaSubject::Named(id) => id,
     }
 }
 
-fn whose(key: &str) -> Whose {
-    if key == OTHERS { Whose::Others } else { Whose::Named(key.to_owned()) }
+fn whose(key: &str) -> QuotaSubject {
+    if key == OTHERS { QuotaSubject::Others } else { QuotaSubject::Named(key.to_owned()) }
 }
 
 /// Changes a client id's quotas, removing the entry if it becomes empty.
-fn change_clients(clients: &mut BTreeMap<String, Quotas>, client: &Whose, changes: &QuotaChanges) {
+fn change_clients(clients: &mut BTreeMap<String, Quotas>, client: &QuotaSubject, changes: &QuotaChanges) {
     change(clients.entry(key(client).to_owned()).or_default(), changes);
     clients.retain(|_, quotas| *quotas != Quotas::default());
 }
 
 /// Changes a user's own quotas.
-pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&Whose>, changes: &QuotaChanges) {
+pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&QuotaSubject>, changes: &QuotaChanges) {
     match client {
         Some(client) => change_clients(&mut spec.quotas_by_client, client, changes),
         None => {
@@ -130,7 +130,7 @@ pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&Whose>, changes: &Qu
 pub fn change_shared(
     shared: &mut SharedQuotas,
     of_users: bool,
-    client: Option<&Whose>,
+    client: Option<&QuotaSubject>,
     changes: &QuotaChanges,
 ) {
     match (of_users, client) {
@@ -146,20 +146,20 @@ pub fn change_shared(
 /// Returns all quotas by entity.
 pub fn all(users: &Users) -> BTreeMap<QuotaEntity, Quotas> {
     let mut all = BTreeMap::new();
-    let mut add = |user: Option<Whose>, client: Option<&String>, quotas: &Quotas| {
+    let mut add = |user: Option<QuotaSubject>, client: Option<&String>, quotas: &Quotas| {
         let client = client.map(|client| whose(client));
         if *quotas != Quotas::default() {
             all.insert(QuotaEntity { user, client }, quotas.clone());
         }
     };
     let shared = &users.quotas;
-    shared.users.iter().for_each(|quotas| add(Some(Whose::Others), None, quotas));
+    shared.users.iter().for_each(|quotas| add(Some(QuotaSubject::Others), None, quotas));
     shared.clients.iter().for_each(|(client, quotas)| add(None, Some(client), quotas));
     for (client, quotas) in &shared.clients_of_users {
-        add(Some(Whose::Others), Some(client), quotas);
+        add(Some(QuotaSubject::Others), Some(client), quotas);
     }
     for user in users.objects.values() {
-        let named = || Some(Whose::Named(user.name.to_string()));
+        let named = || Some(QuotaSubject::Named(user.name.to_string()));
         user.spec.quotas.iter().for_each(|quotas| add(named(), None, quotas));
         user.spec.quotas_by_client.iter().for_each(|(client, quotas)| add(named(), Some(client), quotas));
     }
@@ -197,6 +197,10 @@ pub fn limit(users: &Users, user: &str, client: &str, quota: Quota) -> Option<Li
         .or_else(|| named(&shared.clients, OTHERS).map(limit(false, true)))
 }
 
+/// Former name of [`QuotaSubject`].
+#[deprecated(note = "renamed to `QuotaSubject`")]
+pub type Whose = QuotaSubject;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,7 +208,7 @@ mod tests {
     #[test]
     fn quotas_are_kept_where_they_belong() {
         let set = |value| QuotaChanges::from([(Quota::ProducerByteRate, value)]);
-        let named = Whose::Named("app".to_owned());
+        let named = QuotaSubject::Named("app".to_owned());
         let mut spec = KafkaUserSpec {
             cluster: "demo".to_owned(),
             user_name: None,
@@ -223,7 +227,7 @@ mod tests {
 
         let mut shared = SharedQuotas::default();
         change_shared(&mut shared, true, None, &set(Some(1.0)));
-        change_shared(&mut shared, true, Some(&Whose::Others), &set(Some(2.0)));
+        change_shared(&mut shared, true, Some(&QuotaSubject::Others), &set(Some(2.0)));
         change_shared(&mut shared, false, Some(&named), &set(Some(3.0)));
         let users = Users { quotas: std::sync::Arc::new(shared), ..Users::default() };
         let found: Vec<_> = all(&users)
@@ -232,15 +236,15 @@ mod tests {
             .collect();
         let expected = [
             (None, Some(named), Some(3.0)),
-            (Some(Whose::Others), None, Some(1.0)),
-            (Some(Whose::Others), Some(Whose::Others), Some(2.0)),
+            (Some(QuotaSubject::Others), None, Some(1.0)),
+            (Some(QuotaSubject::Others), Some(QuotaSubject::Others), Some(2.0)),
         ];
         assert_eq!(found, expected);
     }
 
     /// Kafka's precedence: the named user, then the default user, then client ids.
     #[test]
-    fn the_nearest_quota_holds() {
+    fn most_specific_quota_applies() {
         let bytes = |rate| Quotas { producer_byte_rate: Some(rate), ..Quotas::default() };
         let clients = |first, rest| {
             BTreeMap::from([("app".to_owned(), bytes(first)), (OTHERS.to_owned(), bytes(rest))])

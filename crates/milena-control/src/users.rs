@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_auth::acl::{Binding, add_binding, remove_binding};
 use milena_crds::{KafkaUserSpec, credentials::UserCredentials, names, user::UserAuthorization};
 
-use crate::quotas::{self, QuotaChanges, Whose};
+use crate::quotas::{self, QuotaChanges, QuotaSubject};
 
 /// The wildcard user.
 const EVERYBODY: &str = "*";
@@ -28,7 +28,7 @@ pub enum UserEdit {
     /// A change of ACLs.
     Acls(AclChanges),
     /// A change of quotas, optionally for one client id.
-    Quotas(Option<Whose>, QuotaChanges),
+    Quotas(Option<QuotaSubject>, QuotaChanges),
 }
 
 impl UserEdit {

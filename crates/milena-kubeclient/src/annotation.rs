@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_read_is_taken_away() {
+    fn patch_requires_unchanged_uid_and_value() {
         let annotation =
             Annotation { object: "a", uid: Some("1"), name: "milena.dev/elect-leaders", value: "unclean:0" };
         let path = "/metadata/annotations/milena.dev~1elect-leaders";

@@ -32,7 +32,10 @@ pub fn client(access: &Access, agent: &'static str) -> Result<kube::Client, Erro
 ///
 /// # Errors
 /// A token, certificate or key cannot be read.
-pub fn builder(access: &Access, agent: &'static str) -> Result<ClientBuilder<impl Asks + use<>>, Error> {
+pub fn builder(
+    access: &Access,
+    agent: &'static str,
+) -> Result<ClientBuilder<impl ApiService + use<>>, Error> {
     if !matches!(access.server.scheme_str(), Some("http" | "https")) {
         return Err(Error::Address(access.server.host().unwrap_or_default().to_owned()));
     }
@@ -49,14 +52,14 @@ pub fn never_connected(error: &kube::Error) -> bool {
 }
 
 /// A service that sends requests to the API server.
-pub trait Asks:
+pub trait ApiService:
     Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send + 'static>
     + Send
     + 'static
 {
 }
 
-impl<S> Asks for S where
+impl<S> ApiService for S where
     S: Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send + 'static>
         + Send
         + 'static

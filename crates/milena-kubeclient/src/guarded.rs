@@ -84,7 +84,7 @@ mod tests {
     const BAD: &str = r#"{"metadata": {"name": "bad"}, "data": 7}"#;
 
     #[test]
-    fn one_that_does_not_fit_hides_no_other_in_a_list() {
+    fn invalid_object_does_not_hide_others_in_a_list() {
         let text = format!(
             r#"{{"kind": "ConfigMapList", "apiVersion": "v1", "metadata": {{}}, "items": [{BAD}, {GOOD}]}}"#
         );
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_tells_of_both() {
+    fn watch_yields_valid_and_invalid_objects() {
         for (object, fits) in [(GOOD, true), (BAD, false)] {
             let text = format!(r#"{{"type": "MODIFIED", "object": {object}}}"#);
             let event: WatchEvent<Guarded<ConfigMap>> = serde_json::from_str(&text).unwrap();

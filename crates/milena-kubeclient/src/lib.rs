@@ -9,9 +9,9 @@ mod backoff;
 mod client;
 mod guarded;
 mod kubeconfig;
-mod patience;
 mod proxy;
 mod session;
+mod write_timeout;
 
 use std::{io, path::PathBuf};
 
@@ -20,7 +20,7 @@ pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
 pub use guarded::Guarded;
-pub use patience::{LONGEST_WRITE, Patience};
+pub use write_timeout::{LONGEST_WRITE, WriteTimeout};
 
 /// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ pub enum Error {
     Plugin {
         /// The program.
         command: String,
-        /// What is wrong with it.
+        /// The cause of the failure.
         problem: String,
     },
     /// The API server's address is invalid.
@@ -82,3 +82,7 @@ pub enum Error {
     #[error("TLS to the API server: {0}")]
     Verifier(#[from] rustls::client::VerifierBuilderError),
 }
+
+/// Former name of [`WriteTimeout`].
+#[deprecated(note = "renamed to `WriteTimeout`")]
+pub type Patience = WriteTimeout;

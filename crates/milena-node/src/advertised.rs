@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sidecar_is_no_port_forward() {
+    fn sidecar_is_not_mistaken_for_port_forward() {
         use Advertised::{AsRegistered, ForwardedOnLoopback, ProxiedOnLoopback};
         let demo = broker(Some("demo"));
         for (way, rule, remote, local, told, is_sidecar) in [
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_the_addresses_of_its_listener_as_they_are_now() {
+    fn current_listener_addresses_are_advertised() {
         let client = peer("10.98.1.7:40000", "10.98.1.8:9094");
         let told =
             |id| Advertised::ForwardedOnLoopback.to(&client, id, &broker(Some("demo-broker.default.svc")));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_registered_host_the_client_is_told_what_it_reached() {
+    fn local_address_is_advertised_without_registered_host() {
         let client = peer("192.168.1.20:40000", "192.168.1.5:9092");
         assert_eq!(Advertised::AsRegistered.to(&client, 0, &broker(None)), ("192.168.1.5".into(), 9092));
     }

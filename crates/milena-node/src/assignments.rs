@@ -58,7 +58,7 @@ pub fn of_topic(image: &ClusterImage, asked: &[(i32, Vec<i32>)]) -> Result<(Move
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT.
-pub fn of_growth(
+pub fn check_added_partitions(
     image: &ClusterImage,
     topic: &Topic,
     count: i32,

@@ -1,10 +1,13 @@
 //! Authorization and quotas for client connections.
 
 mod api_client;
+pub mod authorization;
 pub mod bindings;
 pub mod quotas;
 mod requester;
-pub mod rights;
 
 pub use api_client::ApiClient;
 pub use requester::Requester;
+
+#[doc(hidden)]
+pub use authorization as rights;

@@ -5,12 +5,12 @@
 //! from the log. Requests run on the connection's task under the shard's lock. Their records are appended in
 //! order after the lock is released, by whichever thread gets there first.
 
-mod behind;
 mod clock;
 mod events;
-mod follow;
+mod group_lag;
 mod kind;
-mod lag;
+mod lag_metrics;
+mod lifecycle;
 mod load;
 mod markers;
 mod membership;
@@ -41,16 +41,16 @@ use tokio::{
 
 use crate::{memory::ClientState, node::Node, peers::Peers};
 
-pub use behind::answer_on_lag;
-pub use follow::follow;
+pub use group_lag::handle_lag_request;
 pub use kind::{HostedMachine, KINDS, unreadable};
-pub use lag::{Lags, log_ends};
+pub use lag_metrics::{Lags, log_ends};
+pub use lifecycle::follow;
 pub use markers::{Codes, write_all as write_markers};
 pub use membership::{Membership, join};
 pub use mirrored::{Orphans, PartitionRelay};
 use shard::Shard;
-pub use share_jobs::SHARE_PARTITIONS_AT_A_TIME;
-use share_state::{ShareCoordinator, Turns};
+pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
+use share_state::{RequestLimits, ShareCoordinator};
 pub use topics::show_topics;
 pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 
@@ -81,7 +81,7 @@ pub struct Coordinators {
     pub transactions: Shards<TransactionCoordinator>,
     /// Share coordinators.
     pub share_state: Shards<ShareCoordinator>,
-    share_turns: Turns,
+    share_request_limits: RequestLimits,
     node: Arc<Node>,
     peers: Arc<Peers>,
     relay: OnceLock<Weak<dyn PartitionRelay>>,
@@ -94,7 +94,7 @@ impl Coordinators {
             groups: Shards::new(&peers),
             transactions: Shards::new(&peers),
             share_state: Shards::new(&peers),
-            share_turns: Turns::default(),
+            share_request_limits: RequestLimits::default(),
             node: peers.node.clone(),
             peers,
             relay: OnceLock::new(),
@@ -107,7 +107,7 @@ impl Coordinators {
     }
 
     /// Sets the relay that proxies transactions to the source clusters of mirrors.
-    pub fn pass_on_through(&self, relay: Weak<dyn PartitionRelay>) {
+    pub fn set_relay(&self, relay: Weak<dyn PartitionRelay>) {
         let _ = self.relay.set(relay);
     }
 }
@@ -129,7 +129,7 @@ pub struct Shards<M: HostedMachine> {
 }
 
 /// The result of looking up the shard of a key.
-enum Found<M: HostedMachine> {
+enum ShardLookup<M: HostedMachine> {
     Here(Arc<Shard<M>>),
     Loading,
     Elsewhere,
@@ -236,11 +236,11 @@ impl<M: HostedMachine> Shards<M> {
         let mut loaded = Vec::new();
         for (index, partition) in topic.into_iter().flat_map(|topic| &topic.open) {
             match self.find(*index) {
-                Found::Here(shard) => {
+                ShardLookup::Here(shard) => {
                     loaded.push(ReadyPartition(partition.key().topic_id, *index, shard.leader_epoch))
                 }
-                Found::Loading => return None,
-                Found::Elsewhere => {}
+                ShardLookup::Loading => return None,
+                ShardLookup::Elsewhere => {}
             }
         }
         Some(loaded)
@@ -303,8 +303,8 @@ impl<M: HostedMachine> Shards<M> {
     async fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, Unavailable> {
         // After a config change is confirmed, a client's next request can arrive before the background task
         // applies it.
-        self.take_settings();
-        if let Found::Here(shard) = self.find(index) {
+        self.apply_config();
+        if let ShardLookup::Here(shard) = self.find(index) {
             return Ok(shard);
         }
         // The broker that sent the client here may have newer metadata: if the coordinator just died, this
@@ -314,9 +314,9 @@ impl<M: HostedMachine> Shards<M> {
         let mut changes = self.changes.subscribe();
         loop {
             match self.find(index) {
-                Found::Here(shard) => return Ok(shard),
-                Found::Elsewhere => return Err(Unavailable::Elsewhere),
-                Found::Loading => {}
+                ShardLookup::Here(shard) => return Ok(shard),
+                ShardLookup::Elsewhere => return Err(Unavailable::Elsewhere),
+                ShardLookup::Loading => {}
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
                 return Err(Unavailable::Loading);
@@ -324,20 +324,20 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    fn find(&self, index: i32) -> Found<M> {
+    fn find(&self, index: i32) -> ShardLookup<M> {
         let view = self.peers.node.view();
-        let Some(topic) = view.image.topic(M::TOPIC) else { return Found::Elsewhere };
+        let Some(topic) = view.image.topic(M::TOPIC) else { return ShardLookup::Elsewhere };
         match self.shards.read().get(&index) {
             Some(shard) if !shard.is_current() => {}
-            Some(shard) if shard.is_loaded() => return Found::Here(shard.clone()),
-            Some(_) => return Found::Loading,
+            Some(shard) if shard.is_loaded() => return ShardLookup::Here(shard.clone()),
+            Some(_) => return ShardLookup::Loading,
             None => {}
         }
         // The shards lag behind the view. A shard of an older leader epoch would miss members that joined
         // elsewhere since.
         match view.hosted.partition(topic.id, index) {
-            Some(partition) if partition.is_leader() => Found::Loading,
-            _ => Found::Elsewhere,
+            Some(partition) if partition.is_leader() => ShardLookup::Loading,
+            _ => ShardLookup::Elsewhere,
         }
     }
 

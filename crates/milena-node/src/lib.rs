@@ -10,6 +10,7 @@
 
 pub mod advertised;
 pub mod assignments;
+pub mod audit;
 pub mod auth;
 pub mod coordinators;
 pub mod memory;
@@ -21,5 +22,4 @@ pub mod retention;
 pub mod testing;
 pub mod throttle;
 pub mod topics;
-pub mod trail;
 pub mod write;

@@ -25,17 +25,17 @@ const REQUESTS: usize = 4;
 /// The decompressed records of one batch; a conversion holds three copies.
 const ONE_BATCH: usize = 16;
 /// Responses that clients have not read yet.
-const ANSWERS: usize = 32;
+const RESPONSES: usize = 32;
 /// The log cleaner's key map.
 const CLEANER: usize = 32;
 /// One export of the web console, which is in memory twice.
-const PAGE: usize = 32;
+const CONSOLE_EXPORT: usize = 32;
 /// The kernel's socket buffers, in each direction.
 const SOCKET_BUFFERS: usize = 64;
 /// Each of: fetch sessions, authentication messages, znodes of ZooKeeper clients.
 const SMALL_BUDGET: usize = 128;
 /// In-memory records of one fetch response to a consumer or follower.
-const ONE_ANSWER: usize = 128;
+const ONE_RESPONSE: usize = 128;
 /// Decompressed bytes that a thread may hold without waiting for a permit.
 const SMALL_BATCH: usize = 512;
 /// One decoded request with its response, or one parsed schema.
@@ -64,12 +64,12 @@ const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
 /// Minimum receive buffer in bytes. With less, producers would constantly wait for the network.
 const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
 /// An eighth of the default budget for all responses.
-const LARGEST_ANSWER: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Largest batch that format conversion accepts, in bytes.
 const LARGEST_BATCH: usize = 128 << 20;
 
-static OF_EACH_BROKER: OnceLock<Budgets> = OnceLock::new();
-static OF_THE_PROCESS: OnceLock<Budgets> = OnceLock::new();
+static BROKER_BUDGETS: OnceLock<Budgets> = OnceLock::new();
+static PROCESS_BUDGETS: OnceLock<Budgets> = OnceLock::new();
 
 /// HTTP responses of the schema registry and the web console that clients have not read yet.
 pub static HTTP_RESPONSES: LazyLock<Arc<MemoryPool>> = LazyLock::new(|| process_budgets().side_pool());
@@ -86,20 +86,20 @@ pub fn respect_limit(given: Option<usize>, brokers: u16) {
     let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
     milena_system::tune_allocator(limit);
     milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
-    let process = OF_THE_PROCESS.get_or_init(|| Budgets::within(limit));
+    let process = PROCESS_BUDGETS.get_or_init(|| Budgets::within(limit));
     milena_schemas::limit_memory(process.share(ONE_REQUEST));
     milena_yaml::limit_memory(process.share(ONE_DOCUMENT));
-    OF_EACH_BROKER.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
+    BROKER_BUDGETS.get_or_init(|| Budgets::within(limit / usize::from(brokers.max(1))));
 }
 
 /// Returns the budgets of one broker.
 pub fn budgets() -> Budgets {
-    OF_EACH_BROKER.get().copied().unwrap_or_default()
+    BROKER_BUDGETS.get().copied().unwrap_or_default()
 }
 
 /// Returns the budgets that all brokers of this process share.
 pub fn process_budgets() -> Budgets {
-    OF_THE_PROCESS.get().copied().unwrap_or_default()
+    PROCESS_BUDGETS.get().copied().unwrap_or_default()
 }
 
 fn batch_memory(limit: usize) -> BatchMemory {
@@ -160,11 +160,11 @@ impl Budgets {
     pub fn fit(self, mut config: BrokerConfig) -> BrokerConfig {
         for (setting, divisor) in [
             (&mut config.queued_request_bytes, REQUESTS),
-            (&mut config.queued_response_bytes, ANSWERS),
+            (&mut config.queued_response_bytes, RESPONSES),
             (&mut config.queued_unsent_bytes, SOCKET_BUFFERS),
             (&mut config.cleaner_dedupe_bytes, CLEANER),
-            (&mut config.cleaner_io_bytes, ONE_ANSWER),
-            (&mut config.replica_response_bytes, ONE_ANSWER),
+            (&mut config.cleaner_io_bytes, ONE_RESPONSE),
+            (&mut config.replica_response_bytes, ONE_RESPONSE),
             (&mut config.fetch_session_partitions, SMALL_BUDGET * SESSION_PARTITION_BYTES),
             (&mut config.max_connections, BYTES_PER_CONNECTION),
         ] {
@@ -180,12 +180,12 @@ impl Budgets {
 
     /// Returns the maximum bytes of records that one fetch response holds in memory.
     pub fn answer_bytes(self) -> usize {
-        self.limit.map_or(usize::MAX, |limit| (limit / ONE_ANSWER).min(LARGEST_ANSWER))
+        self.limit.map_or(usize::MAX, |limit| (limit / ONE_RESPONSE).min(MAX_RESPONSE_BYTES))
     }
 
     /// Returns the maximum size of a web console response, in bytes.
     pub fn page_bytes(self) -> usize {
-        self.share(PAGE)
+        self.share(CONSOLE_EXPORT)
     }
 
     /// Returns the budget for messages of unauthenticated clients, or for znodes of ZooKeeper clients, in
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_the_settings_count() {
+    fn config_is_unchanged_without_a_limit() {
         let (budgets, config) = (Budgets::default(), BrokerConfig::new(Values::default()));
         assert_eq!(format!("{:?}", budgets.fit(config.clone())), format!("{config:?}"));
         assert_eq!((budgets.receive_buffer_bytes(100_000), budgets.threads()), (None, None));

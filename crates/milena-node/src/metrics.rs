@@ -21,7 +21,7 @@ use prometheus_client::{
 };
 use tracing::info;
 
-use crate::trail::Trail;
+use crate::audit::AuditLog;
 
 pub use accounts::{Accounts, Crossing, Direction, OTHERS};
 pub use memory::MemoryMetrics;
@@ -108,7 +108,7 @@ pub struct Metrics {
     /// Connections closed because they were used after their session expired.
     pub expired_connections: Counter,
     /// The audit log, with its counters of denials and changes.
-    pub trail: Arc<Trail>,
+    pub trail: Arc<AuditLog>,
     /// 1 while the control plane can be reached.
     pub coordination_reachable: Gauge,
     /// KafkaMirrors.
@@ -178,7 +178,11 @@ impl Metrics {
         let mut registry = Registry::with_prefix("milena");
         let requests = RequestMetrics::register(apis, &mut registry);
         let flush_time = TimeHistogram::default();
-        registry.register("flush_duration_seconds", "Duration of one round of log flushes", flush_time.clone());
+        registry.register(
+            "flush_duration_seconds",
+            "Duration of one round of log flushes",
+            flush_time.clone(),
+        );
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
             registry.register(name, help, counter.clone());
@@ -196,8 +200,7 @@ impl Metrics {
         let failed_handshakes =
             counter("failed_tls_handshakes", "Connections that closed before the TLS handshake completed");
         // Named as in Kafka's `kafka.server:type=socket-server-metrics`.
-        let successful_logins =
-            counter("successful_authentication", "Successful client authentications");
+        let successful_logins = counter("successful_authentication", "Successful client authentications");
         let failed_logins = counter("failed_authentication", "Failed client authentications");
         let expired_connections = counter(
             "expired_connections_killed",
@@ -270,14 +273,13 @@ impl Metrics {
             gauge("coordination_reachable", "1 while the control plane can be reached");
         let cleaner = Arc::<CleanerMetrics>::default();
         cleaner.register(&mut registry);
-        let trail = Arc::<Trail>::default();
+        let trail = Arc::<AuditLog>::default();
         trail.register(&mut registry);
         let throttled_seconds = Counter::default();
         let help = "Seconds that clients had to wait because of their quotas";
         registry.register("throttled_seconds", help, throttled_seconds.clone());
         let coordinators = Family::default();
-        let help =
-            "Coordinator shards by kind and state, one per led partition of an internal topic";
+        let help = "Coordinator shards by kind and state, one per led partition of an internal topic";
         registry.register("coordinators", help, coordinators.clone());
         let accounts = Arc::<Accounts>::default();
         registry.register_collector(Box::new(accounts.clone()));

@@ -2,9 +2,9 @@
 //! module does not depend on those parts.
 
 mod catch_up;
-mod geography;
 mod object_storage;
 mod schema_cache;
+mod zones;
 
 use std::{
     sync::{
@@ -29,16 +29,16 @@ use uuid::Uuid;
 
 use crate::{
     advertised::Advertised,
-    auth::{quotas::Rates, rights::Authorizer},
+    audit::AuditLog,
+    auth::{authorization::Authorizer, quotas::QuotaBuckets},
     memory::{self, MemoryPool},
     metrics::Metrics,
     throttle::Throttles,
-    trail::Trail,
 };
 
-pub use geography::Geography;
 pub use object_storage::ObjectStorage;
 pub use schema_cache::{SchemaCache, SchemaSnapshot};
+pub use zones::ZoneLayout;
 
 /// This broker as a node of its cluster, shared by all its tasks.
 pub struct Node {
@@ -57,7 +57,7 @@ pub struct Node {
     /// The broker's metrics.
     pub metrics: Metrics,
     /// The audit log.
-    pub trail: Arc<Trail>,
+    pub trail: Arc<AuditLog>,
     /// The control plane, which stores the cluster's state.
     pub control: Arc<dyn ControlPlane>,
     /// The log directories.
@@ -65,7 +65,7 @@ pub struct Node {
     /// Replication throttles.
     pub throttles: Throttles,
     /// Token buckets for client quotas.
-    pub rates: Rates,
+    pub rates: QuotaBuckets,
     /// The cluster's object storage, if any. Set before the logs are opened.
     pub object_storage: OnceLock<Arc<dyn ObjectStorage>>,
     /// The schema registry, as far as this broker has read it.
@@ -79,7 +79,7 @@ pub struct Node {
     /// The cluster's settings from which `config` was built.
     applied_settings: ArcSwapOption<Settings>,
     view: ArcSwap<View>,
-    geography: ArcSwap<Geography>,
+    geography: ArcSwap<ZoneLayout>,
     changes: watch::Sender<u64>,
 }
 
@@ -114,7 +114,7 @@ impl Node {
             request_memory: memory::budgets().request_pool(),
             connected: Arc::default(),
             authorizer: Authorizer::new(trail.clone()),
-            rates: Rates::new(metrics.throttled_seconds.clone()),
+            rates: QuotaBuckets::new(metrics.throttled_seconds.clone()),
             metrics,
             trail,
             control,
@@ -166,7 +166,7 @@ impl Node {
     }
 
     /// Returns the zones of brokers and clients. Do not hold the guard while waiting.
-    pub fn geography(&self) -> Guard<Arc<Geography>> {
+    pub fn geography(&self) -> Guard<Arc<ZoneLayout>> {
         self.geography.load()
     }
 
@@ -193,7 +193,7 @@ impl Node {
         if !before.image.brokers.ptr_eq(&view.image.brokers)
             || !Arc::ptr_eq(&before.image.zones, &view.image.zones)
         {
-            self.geography.store(Arc::new(Geography::of(&view.image, self.id)));
+            self.geography.store(Arc::new(ZoneLayout::of(&view.image, self.id)));
         }
         self.view.store(Arc::new(view));
         self.changes.send_modify(|version| *version += 1);
@@ -264,3 +264,7 @@ impl Node {
         view.hosted.partition(id, index).cloned()
     }
 }
+
+/// Former name of [`ZoneLayout`].
+#[deprecated(note = "renamed to `ZoneLayout`")]
+pub type Geography = ZoneLayout;

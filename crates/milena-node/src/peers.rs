@@ -5,15 +5,15 @@
 //!
 //! All traffic uses the internal port, on which both ends prove their [`identity`].
 
-mod caller;
+mod client;
 mod fetcher;
 mod first_release;
 pub mod frame;
 mod health;
 pub mod identity;
+mod isolation;
 mod isr;
 pub mod probe;
-mod relief;
 pub mod session;
 mod slot;
 mod throttled;
@@ -35,12 +35,12 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::node::Node;
-use caller::Callers;
+use client::ConnectionPool;
 use fetcher::{Command, Fetcher};
 use health::Health;
 use session::Session;
 
-pub use caller::Unanswered;
+pub use client::PeerRequestError;
 pub use first_release::{question_of_first_release, serve_first_release};
 pub use identity::Identity;
 #[cfg(test)]
@@ -65,19 +65,19 @@ pub struct Peers {
     /// The identity that this broker presents to other brokers and the operator.
     identity: Identity,
     /// Pooled connections for Kafka requests to other brokers.
-    callers: Callers,
+    callers: ConnectionPool,
 }
 
 impl Peers {
     /// Creates the state with no connections.
     pub fn new(node: Arc<Node>, identity: Identity) -> Peers {
-        Peers { node, replication: Replication::default(), identity, callers: Callers::default() }
+        Peers { node, replication: Replication::default(), identity, callers: ConnectionPool::default() }
     }
 
     /// Updates broker health and publishes a new view.
     pub fn set_view(&self, view: View) {
         // Update health first, so that no broker is briefly missing from metadata responses.
-        self.replication.health.lock().on_picture(&view.image, Instant::now());
+        self.replication.health.lock().on_image(&view.image, Instant::now());
         self.node.set_view(view);
     }
 
@@ -226,7 +226,7 @@ impl Replication {
     }
 
     fn add_session(&self, follower: i32, session: &Arc<Session>) {
-        if self.health.lock().on_call(follower, Instant::now()) {
+        if self.health.lock().on_follower_connected(follower, Instant::now()) {
             self.deaths.notify_one();
         }
         let mut sessions = self.sessions.lock();
@@ -247,3 +247,7 @@ impl Replication {
         sessions.iter().filter_map(Weak::upgrade).for_each(|session| session.close());
     }
 }
+
+/// Former name of [`PeerRequestError`].
+#[deprecated(note = "renamed to `PeerRequestError`")]
+pub type Unanswered = PeerRequestError;

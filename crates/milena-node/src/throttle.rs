@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_ahead_of_the_rate_is_waited_for() {
+    fn exceeding_the_rate_causes_a_pause() {
         let (throttle, start) = (Throttle::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         throttle.took_at(1 << 30, start);

@@ -1,12 +1,12 @@
 //! Creates, grows and deletes topics for clients. Requests are validated here, carried out by the control
 //! plane, and completed once this broker sees the result.
 
-pub mod earlier;
+pub mod restore;
 
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
-use milena_control::{NewTopic, Refusal, check_spelling, cluster::Topic};
+use milena_control::{NewTopic, Refusal, check_case_collision, cluster::Topic};
 use milena_crds::{
     moves::Moves,
     names,
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::{assignments, node::Node};
 
 /// Maximum wait for a topic that is created automatically (Metadata, FindCoordinator).
-pub const BY_THE_WAY: Duration = Duration::from_secs(5);
+pub const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A topic in a CreateTopics request. Omitted values take the cluster's defaults.
 #[derive(Clone, Debug, Default)]
@@ -76,7 +76,7 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
 pub fn check_copy(node: &Node, name: &str, partitions: i32) -> Result<(), Refusal> {
     check_name(name)?;
     if node.dirs.in_service().any(|dir| dir.ignores_case()) {
-        check_spelling(name, node.view().image.topics.keys().map(|other| &**other))?;
+        check_case_collision(name, node.view().image.topics.keys().map(|other| &**other))?;
     }
     check_partitions(partitions)
 }
@@ -147,7 +147,7 @@ fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
         ));
     }
     if node.dirs.in_service().any(|dir| dir.ignores_case()) {
-        check_spelling(name, view.image.topics.keys().map(|other| &**other))?;
+        check_case_collision(name, view.image.topics.keys().map(|other| &**other))?;
     }
     if !name.contains(['.', '_']) {
         return Ok(());
@@ -216,12 +216,12 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
         "__consumer_offsets" => TopicRequest {
             name: name.to_owned(),
             partitions: Some(config.offsets_topic_partitions),
-            replicas: Some(affordable(&node.view(), config.offsets_topic_replicas)),
+            replicas: Some(cap_replication_factor(&node.view(), config.offsets_topic_replicas)),
             assignment: Vec::new(),
             config: compacted(config.offsets_topic_segment_bytes),
         },
         "__transaction_state" => {
-            let replicas = affordable(&node.view(), config.transactions_topic_replicas);
+            let replicas = cap_replication_factor(&node.view(), config.transactions_topic_replicas);
             let mut settings = compacted(config.transactions_topic_segment_bytes);
             let least = config.transactions_topic_min_isr.min(replicas.into());
             settings.insert("min.insync.replicas".to_owned(), least.to_string().into());
@@ -234,7 +234,7 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
             }
         }
         names::SHARE_STATE_TOPIC => {
-            let replicas = affordable(&node.view(), config.share_state_topic_replicas);
+            let replicas = cap_replication_factor(&node.view(), config.share_state_topic_replicas);
             let least = config.share_state_topic_min_isr.min(replicas.into());
             // Its coordinator deletes what snapshots have replaced.
             let settings = [
@@ -256,13 +256,13 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
         milena_registry::TOPIC => TopicRequest {
             name: name.to_owned(),
             partitions: Some(1),
-            replicas: Some(affordable(&node.view(), config.offsets_topic_replicas)),
+            replicas: Some(cap_replication_factor(&node.view(), config.offsets_topic_replicas)),
             assignment: Vec::new(),
             config: Config::from([("cleanup.policy".to_owned(), "compact".into())]),
         },
         _ => TopicRequest { name: name.to_owned(), ..TopicRequest::default() },
     };
-    match create(node, check_new(node, request)?, BY_THE_WAY).await {
+    match create(node, check_new(node, request)?, AUTO_CREATE_TIMEOUT).await {
         // Another client, or another broker, was faster.
         Err(refusal) if refusal.code == ResponseError::TopicAlreadyExists => wait_visible(node, name).await,
         created => created,
@@ -271,7 +271,7 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
 
 /// Caps a replication factor at the desired number of brokers, because no user is there to choose a lower
 /// one. While the cluster is starting, the result may exceed the registered brokers, and the client retries.
-fn affordable(view: &View, replicas: i16) -> i16 {
+fn cap_replication_factor(view: &View, replicas: i16) -> i16 {
     let brokers = match view.image.settings.brokers {
         0 => i32::try_from(view.image.brokers.len()).unwrap_or(i32::MAX),
         wanted => wanted,
@@ -280,7 +280,7 @@ fn affordable(view: &View, replicas: i16) -> i16 {
 }
 
 async fn wait_visible(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
-    let found = node.wait_for(BY_THE_WAY, |view| view.image.topic(name).cloned()).await;
+    let found = node.wait_for(AUTO_CREATE_TIMEOUT, |view| view.image.topic(name).cloned()).await;
     found.ok_or_else(|| {
         let message = format!("Topic '{name}' exists, but has no partitions yet.");
         Refusal::new(ResponseError::LeaderNotAvailable, message)
@@ -303,7 +303,10 @@ pub async fn delete(node: &Node, id: Uuid, wait: Duration) -> Result<(), Refusal
     node.control.delete_topic(id).await?;
     let gone = |view: &View| view.image.topic_by_id(id).is_none().then_some(());
     node.wait_for(wait, gone).await.ok_or_else(|| {
-        Refusal::new(ResponseError::RequestTimedOut, format!("topic deletion did not complete within {wait:?}"))
+        Refusal::new(
+            ResponseError::RequestTimedOut,
+            format!("topic deletion did not complete within {wait:?}"),
+        )
     })
 }
 
@@ -326,7 +329,10 @@ pub async fn grow(
         (partitions.len() >= wanted && partitions.iter().all(Option::is_some)).then_some(())
     };
     node.wait_for(wait, grown).await.ok_or_else(|| {
-        Refusal::new(ResponseError::RequestTimedOut, format!("the topic did not reach {count} partitions within {wait:?}"))
+        Refusal::new(
+            ResponseError::RequestTimedOut,
+            format!("the topic did not reach {count} partitions within {wait:?}"),
+        )
     })
 }
 

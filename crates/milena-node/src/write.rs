@@ -105,5 +105,8 @@ async fn until_writable(connection: &Connection, node: &Node) -> io::Result<()> 
 
 /// Returns the error for a connection that has been idle for too long.
 pub fn idle(limit: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("connection was idle for {limit:?} (connections.max.idle.ms)"))
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!("connection was idle for {limit:?} (connections.max.idle.ms)"),
+    )
 }

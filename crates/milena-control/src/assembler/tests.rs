@@ -65,7 +65,7 @@ fn a_missing_object_hides_the_topic_and_keeps_its_data() {
 }
 
 #[test]
-fn a_topic_made_anew_under_an_old_name_takes_its_place() {
+fn recreated_topic_replaces_the_old_one() {
     let mut assembler = Assembler::default();
     assembler.apply_topic(&topic("sample", ID));
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE)], &[]));
@@ -80,7 +80,7 @@ fn a_topic_made_anew_under_an_old_name_takes_its_place() {
 }
 
 #[test]
-fn what_is_no_state_is_left_out() {
+fn invalid_partition_states_are_ignored() {
     let mut assembler = Assembler::default();
     assembler.apply_topic(&topic("sample", ID));
     assembler
@@ -92,7 +92,7 @@ fn what_is_no_state_is_left_out() {
 }
 
 #[test]
-fn unchanged_topics_are_shared_between_pictures() {
+fn unchanged_topics_are_shared_between_images() {
     let mut assembler = Assembler::default();
     for (name, id) in [("sample", ID), ("other", OTHER)] {
         assembler.apply_topic(&topic(name, id));
@@ -107,7 +107,7 @@ fn unchanged_topics_are_shared_between_pictures() {
 }
 
 #[test]
-fn what_is_held_has_no_state() {
+fn held_partitions_have_no_state() {
     let mut assembler = Assembler::default();
     assembler.apply_topic(&topic("sample", ID));
     let mut object = object(&[(&key(ID, 0), STATE), (&key(ID, 1), STATE)], &[]);

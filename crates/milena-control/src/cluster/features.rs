@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_has_what_all_its_brokers_have() {
+    fn cluster_features_are_common_to_all_brokers() {
         let (older, newer) = (features("group.version=1"), features("group.version=2,later.version=1"));
         assert_eq!(Features::common([&newer, &older].into_iter()), older);
         assert_eq!(Features::common([&older, &newer].into_iter()), older);

@@ -303,7 +303,7 @@ impl ClusterImage {
 mod tests {
     use super::*;
 
-    fn picture(topics: &[(u128, &str, i32)]) -> ClusterImage {
+    fn image_of(topics: &[(u128, &str, i32)]) -> ClusterImage {
         let mut image = ClusterImage::default();
         for (id, name, replicas) in topics {
             let (id, name) = (Uuid::from_u128(*id), Arc::from(*name));
@@ -323,19 +323,19 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_gone_whose_id_is() {
-        let before = picture(&[
+    fn differences_identify_topics_by_id() {
+        let before = image_of(&[
             (1, "stays", 1),
             (2, "grows", 1),
             (3, "goes", 1),
-            (4, "made anew", 1),
+            (4, "re-created", 1),
             (5, "old name", 1),
         ]);
-        let after = picture(&[(1, "stays", 1), (2, "grows", 3), (6, "made anew", 1), (5, "new name", 1)]);
+        let after = image_of(&[(1, "stays", 1), (2, "grows", 3), (6, "re-created", 1), (5, "new name", 1)]);
         let (changed, gone) = before.differences(&after);
         let names =
             |topics: Vec<Arc<Topic>>| topics.iter().map(|topic| topic.name.to_string()).collect::<Vec<_>>();
-        assert_eq!(names(changed), ["grows", "made anew", "new name"]);
-        assert_eq!(names(gone), ["goes", "made anew"]);
+        assert_eq!(names(changed), ["grows", "new name", "re-created"]);
+        assert_eq!(names(gone), ["goes", "re-created"]);
     }
 }

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_belongs_to_whom_a_lease_says() {
+    fn keys_come_from_leases() {
         let [zero, one, operator, former] = [key(), key(), key(), key()];
         let image = image([
             broker(Some("10.0.0.1"), Some(zero), Some(operator)),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_stands_for_a_broker_of_the_first_release_alone() {
+    fn only_first_release_brokers_are_identified_by_address() {
         let dead = BrokerInfo { alive: false, ..broker(Some("10.0.0.4"), None, None) };
         let mut image = image([
             broker(Some("10.0.0.1"), Some(key()), None),

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn written_ranges_go_before_those_of_nodes() {
+    fn configured_ranges_override_node_ranges() {
         let ranges = |zone: &str, ranges: &[&str]| -> RangesByZone {
             [(zone.to_owned(), ranges.iter().map(ToString::to_string).collect())].into()
         };

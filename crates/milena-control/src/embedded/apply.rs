@@ -64,7 +64,7 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
             Manifest::Topic(topic) => Some(topic.topic_name()),
             _ => None,
         });
-        let checked = store.check_spelling(topic.topic_name(), topics);
+        let checked = store.check_case_collision(topic.topic_name(), topics);
         return checked.map_err(|refusal| format!("KafkaTopic {name}: {}", refusal.message));
     };
     if old.topic_name() != topic.topic_name() {
@@ -246,7 +246,8 @@ fn password(manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, 
         _ => None,
     });
     let value = data.and_then(|data| data.get(key));
-    let value = value.ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
+    let value = value
+        .ok_or_else(|| format!("there is no Secret {name} with the key {key} among the applied files"))?;
     let password = String::from_utf8(value.0.clone()).ok();
     // Trim the trailing newline that editors add, as in Kubernetes.
     let password = password.map(|password| password.trim_end_matches(['\r', '\n']).to_owned());

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draft_that_a_crash_left_is_not_an_object() {
+    fn leftover_temporary_file_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let files = ObjectFiles::open(dir.path().to_owned()).unwrap();
         files.put("things", "a", &object("1")).unwrap();

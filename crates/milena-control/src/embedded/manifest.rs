@@ -26,7 +26,7 @@ use documents::{Document, documents};
 
 use super::{
     store::check_rule,
-    text::{self, NotText},
+    text::{self, EncodingError},
     yaml,
 };
 
@@ -77,8 +77,8 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
         return Err(refuse(format!("the file has {size} bytes, which exceeds the limit of {limit}")));
     }
     let bytes = fs::read(file).map_err(|error| refuse(format!("cannot be read: {error}")))?;
-    let text =
-        text::decode(bytes).map_err(|NotText { line, message }| ManifestError { line, ..refuse(message) })?;
+    let text = text::decode(bytes)
+        .map_err(|EncodingError { line, message }| ManifestError { line, ..refuse(message) })?;
     parse(file, &text)
 }
 
@@ -99,7 +99,7 @@ impl Document<'_> {
             // The parser reports an error at the end of a line on the following line.
             let mut near = self.text.lines().enumerate().take(noticed).skip(noticed.saturating_sub(2));
             let (line, message) = near
-                .find_map(|(before, line)| Some((before + 1, format!("{}: {error}", no_yaml(line)?))))
+                .find_map(|(before, line)| Some((before + 1, format!("{}: {error}", syntax_hint(line)?))))
                 .unwrap_or_else(|| (noticed, error.to_string()));
             let line = self.lines_before + line;
             ManifestError { file: file.to_owned(), line, field: String::new(), message }
@@ -176,14 +176,11 @@ impl Document<'_> {
 
     fn object<T: DeserializeOwned>(&self, file: &Path, value: &Value) -> Result<T, ManifestError> {
         yaml::object(value).map_err(|message| {
-            let field = yaml::obstacle::<T>(value, &message);
+            let field = yaml::failing_field::<T>(value, &message);
             let field: Vec<&str> = field.iter().map(String::as_str).collect();
             let is_text = message.ends_with("expected a string");
-            let hint = if is_text {
-                "; put strings that look like numbers or booleans in quotes"
-            } else {
-                ""
-            };
+            let hint =
+                if is_text { "; put strings that look like numbers or booleans in quotes" } else { "" };
             let message = match value.get("kind").and_then(Value::as_str) {
                 // The value may be a password.
                 Some("Secret" | "KafkaUser" | "KafkaMirror") => yaml::without_value(&message),
@@ -204,7 +201,7 @@ impl Document<'_> {
         let kept = serde_json::to_value(object).unwrap_or(Value::Null);
         let mut checked = given.clone();
         if let Some(spec) = checked.get_mut("spec").and_then(Value::as_object_mut) {
-            for field in OF_FIRST_RELEASE {
+            for field in LENIENT_FIELDS {
                 match kept.get("spec").and_then(|spec| spec.get(field)) {
                     Some(value) => spec.insert(field.to_owned(), value.clone()),
                     None => spec.remove(field),
@@ -400,10 +397,10 @@ impl Document<'_> {
 }
 
 /// Fields in which the first release ignored unknown keys. Files that it accepted must remain valid.
-const OF_FIRST_RELEASE: [&str; 3] = ["storage", "resources", "pod"];
+const LENIENT_FIELDS: [&str; 3] = ["storage", "resources", "pod"];
 
 /// Explains an invisible or easily overlooked mistake in a line that is not valid YAML.
-fn no_yaml(line: &str) -> Option<&'static str> {
+fn syntax_hint(line: &str) -> Option<&'static str> {
     const UNSEEN: &[(&str, &str)] = &[
         ("\t", "there is a tab where YAML requires spaces"),
         ("\u{a0}", "there is a no-break space where YAML requires a regular space"),

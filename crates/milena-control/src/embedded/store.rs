@@ -51,7 +51,7 @@ const OF_BROKERS: &str = "brokers";
 /// Annotation on topics that were adopted from Apache Kafka.
 const ADOPTED: &str = "milena.dev/adopted-from";
 /// Name of the KafkaCluster until a user applies one.
-const OWN_CLUSTER: &str = "milena";
+const DEFAULT_CLUSTER: &str = "milena";
 /// Maximum number of controller rounds per run. Two are normally enough.
 const MAX_ROUNDS: usize = 16;
 
@@ -103,7 +103,7 @@ impl Store {
     pub fn load(files: ObjectFiles, id: Uuid) -> Result<Store, FileError> {
         let (cluster, fresh) = match files.load::<KafkaCluster>(CLUSTERS)?.pop() {
             Some(cluster) => (cluster, false),
-            None => (own_cluster(&files, id)?, true),
+            None => (default_cluster(&files, id)?, true),
         };
         let name = cluster.metadata.name.clone().unwrap_or_default();
         let records: Vec<BrokerRecord> = files.load(BROKERS)?;
@@ -130,9 +130,9 @@ impl Store {
         store.assembler.set_cluster_id(Arc::from(names::kafka_uuid(uid.unwrap_or_default())));
         store.load_users()?;
         store.load_mirrors()?;
-        store.show_cluster();
+        store.publish_cluster();
         for topic in store.files.load::<KafkaTopic>(TOPICS)? {
-            store.show_topic(Arc::new(topic));
+            store.publish_topic(Arc::new(topic));
         }
         for object in store.files.load::<KafkaPartitions>(PARTITIONS)? {
             let object_name = object.metadata.name.clone().unwrap_or_default();
@@ -156,7 +156,7 @@ impl Store {
 
     /// Returns whether a user has applied a KafkaCluster.
     pub fn is_applied(&self) -> bool {
-        self.cluster.metadata.name.as_deref() != Some(OWN_CLUSTER)
+        self.cluster.metadata.name.as_deref() != Some(DEFAULT_CLUSTER)
     }
 
     /// Returns the number of topics.
@@ -175,7 +175,7 @@ impl Store {
         cluster.spec = spec;
         self.files.put(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster)?;
         self.cluster = cluster;
-        self.show_cluster();
+        self.publish_cluster();
         Ok(())
     }
 
@@ -185,16 +185,17 @@ impl Store {
         if old == name {
             return Ok(());
         }
-        if old != OWN_CLUSTER || !self.topics.is_empty() {
-            let message =
-                format!("the data directory belongs to KafkaCluster '{old}'; '{name}' needs a different data directory");
+        if old != DEFAULT_CLUSTER || !self.topics.is_empty() {
+            let message = format!(
+                "the data directory belongs to KafkaCluster '{old}'; '{name}' needs a different data directory"
+            );
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
         self.cluster.metadata.name = Some(name.to_owned());
         self.files.put(CLUSTERS, name, &self.cluster)?;
         self.files.remove(CLUSTERS, &old)?;
         self.controller = Controller::new(name);
-        self.show_cluster();
+        self.publish_cluster();
         Ok(())
     }
 
@@ -205,7 +206,7 @@ impl Store {
             self.put_cluster(spec)?;
         }
         self.started = config;
-        self.show_cluster();
+        self.publish_cluster();
         Ok(())
     }
 
@@ -216,7 +217,7 @@ impl Store {
         if settings != self.settings {
             self.files.put(SETTINGS, OF_BROKERS, &settings)?;
             self.settings = settings;
-            self.show_cluster();
+            self.publish_cluster();
         }
         Ok(())
     }
@@ -279,21 +280,21 @@ impl Store {
     /// Runs the controller until it has nothing left to do, and stores its decisions.
     pub fn decide(&mut self) -> Result<(), FileError> {
         for _ in 0..MAX_ROUNDS {
-            self.vouch();
+            self.confirm_alive();
             let plan = self.controller.plan(Timestamp::now());
-            self.keep_settled();
+            self.store_settled_brokers();
             if plan == Plan::default() {
                 self.forget_purged();
                 return Ok(());
             }
-            self.carry_out(plan)?;
+            self.apply_plan(plan)?;
         }
         warn!("the controller did not converge in {MAX_ROUNDS} rounds; continuing at the next change");
         Ok(())
     }
 
     /// Confirms to the controller which brokers are alive, which is certain because they run in this process.
-    fn vouch(&mut self) {
+    fn confirm_alive(&mut self) {
         let runs = self.brokers.iter().filter(|(_, (_, broker))| broker.liveness == Liveness::Alive);
         let word = runs.map(|(id, (_, broker))| (*id, broker.generation)).collect();
         self.controller.confirm_alive(word);
@@ -354,10 +355,10 @@ impl Store {
         Ok(())
     }
 
-    fn carry_out(&mut self, plan: Plan) -> Result<(), FileError> {
+    fn apply_plan(&mut self, plan: Plan) -> Result<(), FileError> {
         self.write_partitions(plan.chunks)?;
         for answer in &plan.answers {
-            self.take_out(answer)?;
+            self.remove_annotation(answer)?;
         }
         for write in plan.topics {
             if let Some(object) = self.topics.get(&write.name) {
@@ -369,7 +370,7 @@ impl Store {
                         annotations.insert(names::TOPIC_ID.to_owned(), id.to_string());
                         self.put_topic(object)?;
                     }
-                    None => self.show_topic(Arc::new(object)),
+                    None => self.publish_topic(Arc::new(object)),
                 }
             }
             self.controller.status_done(&write.name);
@@ -382,13 +383,13 @@ impl Store {
             }
             self.controller.election_request_done(&done.name);
         }
-        plan.notes.iter().for_each(tell);
+        plan.notes.iter().for_each(log_note);
         Ok(())
     }
 
     /// Stores which brokers have received their share of partitions, so that brokers added at a later start
     /// get theirs.
-    fn keep_settled(&mut self) {
+    fn store_settled_brokers(&mut self) {
         let settled = self.controller.summary().settled;
         let known = self.cluster.status.as_ref().and_then(|status| status.settled_brokers.as_ref());
         if known.is_some_and(|known| known.iter().eq(&settled)) {
@@ -406,7 +407,7 @@ impl Store {
     }
 
     /// Removes the annotation of a completed request from its KafkaTopic.
-    fn take_out(&mut self, answer: &HandledAnnotation) -> Result<(), FileError> {
+    fn remove_annotation(&mut self, answer: &HandledAnnotation) -> Result<(), FileError> {
         let Some(object) = self.topics.get(&answer.topic) else { return Ok(()) };
         let mut object = object.as_ref().clone();
         let says = |all: &BTreeMap<String, String>| all.get(answer.annotation) == Some(&answer.value);
@@ -417,7 +418,7 @@ impl Store {
         Ok(())
     }
 
-    fn show_cluster(&mut self) {
+    fn publish_cluster(&mut self) {
         // `min.insync.replicas` stays 1, because in standalone mode users stop two of three brokers and
         // expect to keep writing.
         let mut usual = usual(self.cluster.spec.brokers);
@@ -449,20 +450,20 @@ impl Store {
 }
 
 /// Creates the default KafkaCluster, which is used until a user applies one.
-fn own_cluster(files: &ObjectFiles, id: Uuid) -> Result<KafkaCluster, FileError> {
+fn default_cluster(files: &ObjectFiles, id: Uuid) -> Result<KafkaCluster, FileError> {
     let storage = Storage {
         size: Quantity("1Gi".to_owned()),
         volumes: 1,
         storage_class_name: None,
         delete_with_cluster: false,
     };
-    let mut cluster = KafkaCluster::new(OWN_CLUSTER, KafkaClusterSpec::new(1, storage));
+    let mut cluster = KafkaCluster::new(DEFAULT_CLUSTER, KafkaClusterSpec::new(1, storage));
     cluster.metadata.uid = Some(id.to_string());
-    files.put(CLUSTERS, OWN_CLUSTER, &cluster)?;
+    files.put(CLUSTERS, DEFAULT_CLUSTER, &cluster)?;
     Ok(cluster)
 }
 
-fn tell(note: &Note) {
+fn log_note(note: &Note) {
     let topic = note.topic.as_deref().unwrap_or("-");
     if note.warning {
         warn!(topic, reason = note.reason, "{}", note.message);

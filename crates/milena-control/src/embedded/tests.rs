@@ -7,7 +7,7 @@ use milena_test_support::mutate;
 use super::*;
 use crate::{
     embedded::manifest::Manifest,
-    quotas::{self, Quota, Whose},
+    quotas::{self, Quota, QuotaSubject},
 };
 
 /// Opens a cluster of two brokers.
@@ -72,7 +72,7 @@ async fn a_topic_has_leaders_at_once_and_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_that_have_their_share_are_remembered() {
+async fn settled_brokers_are_persisted() {
     let dir = tempfile::tempdir().unwrap();
     let settled = |embedded: &Embedded| embedded.cluster().status.and_then(|status| status.settled_brokers);
     assert_eq!(settled(&open(dir.path())), Some(vec![0, 1]));
@@ -168,7 +168,7 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
 
 /// A deadline that appears during the wait must end the wait on time, not at the next periodic check.
 #[tokio::test(start_paused = true)]
-async fn a_deadline_that_comes_up_later_is_kept() {
+async fn new_deadline_shortens_the_wait() {
     let dir = tempfile::tempdir().unwrap();
     let embedded = open_of(dir.path(), 3);
     let begun = Instant::now();
@@ -216,7 +216,7 @@ fn applying_twice_changes_nothing() {
 }
 
 #[test]
-fn a_directory_that_another_program_wrote_is_taken_over() {
+fn existing_log_directories_are_adopted() {
     let folder = tempfile::tempdir().unwrap();
     let paths = ["one", "two"].map(|name| folder.path().join(name));
     let dirs = LogDirs::open(&paths, Owner { cluster_id: None, node_id: 7 }).unwrap();
@@ -281,7 +281,7 @@ fn yaml_files(dir: &std::path::Path, found: &mut Vec<(std::path::PathBuf, Vec<u8
 
 /// A slightly corrupted object is either used or rejected with its file name.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_that_are_nearly_right_are_used_or_refused_by_name() {
+async fn corrupt_objects_are_loaded_or_rejected_by_file_name() {
     let dir = tempfile::tempdir().unwrap();
     let embedded = open(dir.path());
     embedded.create_topic(new_topic("Orders.v1", 3)).await.unwrap();
@@ -337,7 +337,7 @@ fn may(embedded: &Embedded, user: &str, operation: AclOperation) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_say_of_users_is_in_objects_and_stays() {
+async fn user_changes_by_clients_are_persisted() {
     let dir = tempfile::tempdir().unwrap();
     let embedded = open(dir.path());
     let allow = |user, operation| AclChanges { add: vec![binding(user, operation)], remove: Vec::new() };
@@ -345,11 +345,11 @@ async fn what_clients_say_of_users_is_in_objects_and_stays() {
     embedded.alter_acls("Alice", allow("Alice", AclOperation::Read)).await.unwrap();
     embedded.alter_acls("Alice", allow("Alice", AclOperation::Write)).await.unwrap();
     embedded.alter_acls("*", allow("*", AclOperation::Describe)).await.unwrap();
-    let entity = QuotaEntity { user: Some(Whose::Named("Alice".to_owned())), client: None };
+    let entity = QuotaEntity { user: Some(QuotaSubject::Named("Alice".to_owned())), client: None };
     let quota = |value| [(Quota::ConsumerByteRate, value)].into();
     embedded.alter_quotas(entity.clone(), quota(Some(7.0))).await.unwrap();
     embedded
-        .alter_quotas(QuotaEntity { client: Some(Whose::Others), user: None }, quota(Some(8.0)))
+        .alter_quotas(QuotaEntity { client: Some(QuotaSubject::Others), user: None }, quota(Some(8.0)))
         .await
         .unwrap();
     let password = ScramCredential {

@@ -2,7 +2,7 @@
 
 /// An encoding error.
 #[derive(Debug, PartialEq, Eq)]
-pub struct NotText {
+pub struct EncodingError {
     /// Line number, starting at 1.
     pub line: usize,
     /// What is wrong, and what to do.
@@ -14,7 +14,7 @@ pub struct NotText {
 ///
 /// # Errors
 /// The file contains an invalid byte sequence.
-pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
+pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     match bytes.as_slice() {
         [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
@@ -25,28 +25,28 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     }
 }
 
-fn utf8(bytes: Vec<u8>) -> Result<String, NotText> {
+fn utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
     String::from_utf8(bytes).map_err(|error| {
         let before = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
-        not_text(before.iter().filter(|byte| **byte == b'\n').count(), "UTF-8")
+        encoding_error(before.iter().filter(|byte| **byte == b'\n').count(), "UTF-8")
     })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks();
     let mut text = String::with_capacity(pairs.len());
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match character {
             Ok(character) => text.push(character),
-            Err(_) => return Err(not_text(text.matches('\n').count(), "UTF-16")),
+            Err(_) => return Err(encoding_error(text.matches('\n').count(), "UTF-16")),
         }
     }
-    if rest.is_empty() { Ok(text) } else { Err(not_text(text.matches('\n').count(), "UTF-16")) }
+    if rest.is_empty() { Ok(text) } else { Err(encoding_error(text.matches('\n').count(), "UTF-16")) }
 }
 
-fn not_text(lines_before: usize, encoding: &str) -> NotText {
+fn encoding_error(lines_before: usize, encoding: &str) -> EncodingError {
     let message = format!("the text is not valid {encoding}; save the file as UTF-8");
-    NotText { line: lines_before + 1, message }
+    EncodingError { line: lines_before + 1, message }
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_text_is_said_with_its_line() {
+    fn encoding_error_names_its_line() {
         let line = |bytes: Vec<u8>| decode(bytes).unwrap_err().line;
         assert_eq!(line(b"a\n# f\xfcr\n".to_vec()), 2, "a code page of Windows");
         let whole = utf16(u16::to_le_bytes, true);

@@ -57,19 +57,19 @@ pub fn object<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
 }
 
 /// Finds the field that makes [`object`] fail with `message`, by removing fields until the error changes.
-pub fn obstacle<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String> {
+pub fn failing_field<T: DeserializeOwned>(value: &Value, message: &str) -> Vec<String> {
     let mut path: Vec<String> = Vec::new();
     loop {
         let pointer: String = path.iter().map(|key| format!("/{}", escaped(key))).collect();
         let keys = value.pointer(&pointer).and_then(Value::as_object).map(|fields| fields.keys().cloned());
-        let obstacle = keys.into_iter().flatten().find(|key| {
+        let failing_field = keys.into_iter().flatten().find(|key| {
             let mut without = value.clone();
             if let Some(fields) = without.pointer_mut(&pointer).and_then(Value::as_object_mut) {
                 fields.remove(key);
             }
             object::<T>(&without).err().as_deref() != Some(message)
         });
-        match obstacle {
+        match failing_field {
             Some(key) => path.push(key),
             None => return path,
         }

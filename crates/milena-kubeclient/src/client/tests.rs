@@ -204,7 +204,7 @@ async fn a_server_that_is_busy_is_asked_again() {
 }
 
 #[tokio::test]
-async fn a_silent_server_is_given_up() {
+async fn silent_server_times_out() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { silence: Some(Duration::from_millis(100)), ..server.access.clone() });
     assert!(matches!(ask(&client, "/silent").await, Err(kube::Error::Service(_))));
@@ -212,7 +212,7 @@ async fn a_silent_server_is_given_up() {
 }
 
 #[tokio::test]
-async fn who_was_never_reached_has_done_nothing() {
+async fn never_connected_is_true_only_for_connect_errors() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(Duration::from_millis(100)), ..server.access.clone() });
     assert!(!never_connected(&ask(&client, "/silent").await.unwrap_err()));
@@ -228,7 +228,7 @@ async fn who_was_never_reached_has_done_nothing() {
 }
 
 #[tokio::test]
-async fn an_answer_has_to_begin_soon_and_may_then_take_its_time() {
+async fn response_timeout_covers_headers_but_not_body() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(SLOW / 2), ..server.access.clone() });
     let refused = timeout(TEST_TIMEOUT, ask(&client, "/silent")).await.unwrap().unwrap_err();
@@ -335,7 +335,7 @@ fn client_of(access: &Access) -> Result<kube::Client, Error> {
 }
 
 #[tokio::test]
-async fn a_certificate_bears_the_name_that_is_asked_for() {
+async fn certificate_must_match_server_name() {
     let server = Server::start(&Authority::new(), "kubernetes", None).await;
     let refused = ask(&connect(&server.access), "/api").await.unwrap_err();
     assert!(format!("{refused:?}").contains("NotValidForName"), "{refused:?}");
@@ -381,7 +381,7 @@ async fn a_plugin_gives_a_certificate_and_another_when_that_has_expired() {
 }
 
 #[tokio::test]
-async fn a_token_of_a_plugin_that_is_refused_is_replaced_unnoticed() {
+async fn rejected_plugin_token_is_renewed() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let version = "client.authentication.k8s.io/v1beta1";

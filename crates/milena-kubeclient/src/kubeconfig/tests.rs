@@ -38,7 +38,7 @@ fn message(text: &str) -> String {
 }
 
 #[test]
-fn a_cluster_of_kind() {
+fn reads_kind_kubeconfig() {
     let access = read_texts(&[KIND]).unwrap();
     assert_eq!(access.server, "https://127.0.0.1:6443/");
     assert_eq!(access.namespace, "kafka");
@@ -60,7 +60,7 @@ fn a_token_and_no_check_of_the_server() {
 }
 
 #[test]
-fn files_lie_beside_the_kubeconfig() {
+fn paths_are_relative_to_the_kubeconfig() {
     let folder = tempfile::tempdir().unwrap();
     let text = KIND
         .replace("certificate-authority-data: Y2E=", "certificate-authority: ca.crt")

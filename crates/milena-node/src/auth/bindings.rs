@@ -64,7 +64,10 @@ pub fn read(creation: &AclCreation) -> Result<Binding, Refusal> {
     let pattern = find(&PATTERNS, creation.resource_pattern_type)
         .ok_or_else(|| unknown("patternType", creation.resource_pattern_type))?;
     let user = user_of_principal(&creation.principal).filter(|user| !user.is_empty()).ok_or_else(|| {
-        invalid(format!("'{}' is not a valid user principal; expected a value such as User:alice", &*creation.principal))
+        invalid(format!(
+            "'{}' is not a valid user principal; expected a value such as User:alice",
+            &*creation.principal
+        ))
     })?;
     let name = creation.resource_name.to_string();
     if name.is_empty() {

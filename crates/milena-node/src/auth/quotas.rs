@@ -26,57 +26,62 @@ use tokio::time::Instant;
 /// `quota.window.size.seconds`.
 const WINDOW: Duration = Duration::from_secs(10);
 /// Maximum throttle time, even after a very large or expensive request.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+const MAX_THROTTLE_TIME: Duration = Duration::from_secs(60);
 /// Request percentage that corresponds to one full thread.
-const WHOLE: f64 = 100.0;
+const PERCENT_PER_THREAD: f64 = 100.0;
 
 /// Maximum number of buckets kept for disconnected clients in debt. The smallest debts are evicted first.
-const OWED: usize = 20_000;
+const MAX_INDEBTED_BUCKETS: usize = 20_000;
 
 /// Token buckets, each shared by all connections that its quota applies to. A client that reconnects gets the
 /// same bucket.
-pub struct Rates {
+pub struct QuotaBuckets {
     begun: Instant,
-    shared: Mutex<Shared>,
+    shared: Mutex<BucketMap>,
     /// Hashes the quota and its entity into a key, because names can be long.
     keys: RandomState,
     throttled_seconds: Counter<f64, AtomicU64>,
 }
 
 #[derive(Default)]
-struct Shared {
-    rates: HashMap<u64, Arc<Rate>>,
+struct BucketMap {
+    rates: HashMap<u64, Arc<Bucket>>,
     /// Number of buckets at which unused ones are next evicted.
-    look_at: usize,
+    evict_at: usize,
 }
 
 #[derive(Debug)]
-struct Rate(Mutex<TokenBucket>);
+struct Bucket(Mutex<TokenBucket>);
 
 /// The quota state of one connection. Its buckets are looked up again when the users, principal or client id
 /// change.
 #[derive(Debug, Default)]
-pub struct Spending {
-    known: ArcSwapOption<Known>,
+pub struct QuotaUsage {
+    known: ArcSwapOption<ClientBuckets>,
     /// Throttle time that has not been applied yet.
     owed: Mutex<Duration>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ClientBuckets {
     users: Arc<Users>,
     principal: Arc<Principal>,
     client: String,
-    rates: Vec<(Quota, Arc<Rate>)>,
+    rates: Vec<(Quota, Arc<Bucket>)>,
 }
 
-impl Rates {
+impl QuotaBuckets {
     /// Creates an empty set of buckets. Throttle time is added to `throttled_seconds`.
-    pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> Rates {
-        Rates { begun: Instant::now(), shared: Mutex::default(), keys: RandomState::new(), throttled_seconds }
+    pub fn new(throttled_seconds: Counter<f64, AtomicU64>) -> QuotaBuckets {
+        QuotaBuckets {
+            begun: Instant::now(),
+            shared: Mutex::default(),
+            keys: RandomState::new(),
+            throttled_seconds,
+        }
     }
 
-    fn find(&self, users: &Users, principal: &Principal, client: &str, quota: Quota) -> Option<Arc<Rate>> {
+    fn find(&self, users: &Users, principal: &Principal, client: &str, quota: Quota) -> Option<Arc<Bucket>> {
         let limit = limit(users, principal.name(), client, quota)?;
         let user = limit.by_user.then(|| principal.name());
         let client = limit.by_client.then_some(client);
@@ -86,22 +91,22 @@ impl Rates {
     }
 }
 
-impl Shared {
-    fn rate(&mut self, key: u64, value: f64, now: Duration) -> Arc<Rate> {
+impl BucketMap {
+    fn rate(&mut self, key: u64, value: f64, now: Duration) -> Arc<Bucket> {
         if let Some(rate) = self.rates.get(&key) {
             return rate.clone();
         }
-        if self.rates.len() >= self.look_at {
-            self.forget(now);
-            self.look_at = 2 * self.rates.len().max(32);
+        if self.rates.len() >= self.evict_at {
+            self.evict(now);
+            self.evict_at = 2 * self.rates.len().max(32);
         }
-        let rate = Arc::new(Rate(Mutex::new(TokenBucket::new(value, WINDOW, now))));
+        let rate = Arc::new(Bucket(Mutex::new(TokenBucket::new(value, WINDOW, now))));
         self.rates.insert(key, rate.clone());
         rate
     }
 
     /// Evicts buckets that are unused and full, because they equal a new bucket.
-    fn forget(&mut self, now: Duration) {
+    fn evict(&mut self, now: Duration) {
         let mut owed = Vec::new();
         self.rates.retain(|key, rate| {
             let is_in_use = Arc::strong_count(rate) > 1;
@@ -112,20 +117,26 @@ impl Shared {
             is_in_use || !until_full.is_zero()
         });
         owed.sort_unstable();
-        for (_, key) in owed.iter().take(owed.len().saturating_sub(OWED)) {
+        for (_, key) in owed.iter().take(owed.len().saturating_sub(MAX_INDEBTED_BUCKETS)) {
             self.rates.remove(key);
         }
     }
 }
 
-impl Spending {
+impl QuotaUsage {
     /// Returns the buckets for this client id, or `None` if no quotas are configured.
-    fn known(&self, rates: &Rates, users: &Arc<Users>, peer: &Peer, client: &str) -> Option<Arc<Known>> {
+    fn known(
+        &self,
+        rates: &QuotaBuckets,
+        users: &Arc<Users>,
+        peer: &Peer,
+        client: &str,
+    ) -> Option<Arc<ClientBuckets>> {
         let principal = peer.principal.load();
         if !users.has_quotas() {
             return None;
         }
-        let is_current = |known: &Arc<Known>| {
+        let is_current = |known: &Arc<ClientBuckets>| {
             Arc::ptr_eq(&known.users, users) && known.principal == *principal && known.client == client
         };
         if let Some(known) = self.known.load_full().filter(is_current) {
@@ -133,7 +144,7 @@ impl Spending {
         }
         let find = |quota| Some((quota, rates.find(users, &principal, client, quota)?));
         let rates = Quota::ALL.into_iter().filter_map(find).collect();
-        let known = Known {
+        let known = ClientBuckets {
             users: users.clone(),
             principal: Arc::clone(&principal),
             client: client.to_owned(),
@@ -147,7 +158,7 @@ impl Spending {
     /// Records usage and returns the throttle time, during which the connection is not read.
     pub fn spend(
         &self,
-        rates: &Rates,
+        rates: &QuotaBuckets,
         users: &Arc<Users>,
         peer: &Peer,
         client: &str,
@@ -157,7 +168,7 @@ impl Spending {
         let now = rates.begun.elapsed();
         let waits =
             used.iter().filter_map(|(quota, amount)| Some(known.rate(*quota)?.0.lock().spend(*amount, now)));
-        let wait = waits.max().unwrap_or_default().min(LONGEST_WAIT);
+        let wait = waits.max().unwrap_or_default().min(MAX_THROTTLE_TIME);
         if !wait.is_zero() {
             let mut owed = self.owed.lock();
             *owed = wait.max(*owed);
@@ -177,15 +188,15 @@ impl Spending {
     }
 }
 
-impl Known {
-    fn rate(&self, quota: Quota) -> Option<&Rate> {
+impl ClientBuckets {
+    fn rate(&self, quota: Quota) -> Option<&Bucket> {
         self.rates.iter().find(|(of, _)| *of == quota).map(|(_, rate)| &**rate)
     }
 }
 
 /// Converts thread time to the unit of the `request_percentage` quota.
 pub fn percent_seconds(time: Duration) -> f64 {
-    time.as_secs_f64() * WHOLE
+    time.as_secs_f64() * PERCENT_PER_THREAD
 }
 
 /// A future that measures the thread time spent polling the inner future.
@@ -212,6 +223,14 @@ impl<F: Future + Unpin> Future for Timed<F> {
     }
 }
 
+/// Former name of [`QuotaUsage`].
+#[deprecated(note = "renamed to `QuotaUsage`")]
+pub type Spending = QuotaUsage;
+
+/// Former name of [`QuotaBuckets`].
+#[deprecated(note = "renamed to `QuotaBuckets`")]
+pub type Rates = QuotaBuckets;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,10 +238,11 @@ mod tests {
     const NOW: Duration = Duration::from_secs(5);
 
     #[test]
-    fn whoever_comes_back_owes_what_they_owed() {
-        let mut shared = Shared::default();
-        let spend =
-            |shared: &mut Shared, key, amount, now| shared.rate(key, 100.0, now).0.lock().spend(amount, now);
+    fn quota_debt_survives_reconnect() {
+        let mut shared = BucketMap::default();
+        let spend = |shared: &mut BucketMap, key, amount, now| {
+            shared.rate(key, 100.0, now).0.lock().spend(amount, now)
+        };
         assert_eq!(spend(&mut shared, 0, 3000.0, NOW), Duration::from_secs(20));
         // Other clients come and go within their quota.
         for key in 1..100_000 {
@@ -233,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn many_who_owe_something_take_no_endless_memory() {
-        let mut shared = Shared::default();
+    fn indebted_buckets_are_bounded() {
+        let mut shared = BucketMap::default();
         let in_use = shared.rate(0, 100.0, NOW);
         for key in 1..200_000 {
             shared.rate(key, 100.0, NOW).0.lock().spend(if key == 1 { 9000.0 } else { 1500.0 }, NOW);
         }
-        assert!(shared.rates.len() <= 2 * OWED + 2, "{}", shared.rates.len());
+        assert!(shared.rates.len() <= 2 * MAX_INDEBTED_BUCKETS + 2, "{}", shared.rates.len());
         assert_eq!(shared.rate(1, 100.0, NOW).0.lock().wait_at(NOW), Duration::from_secs(80));
         assert!(Arc::ptr_eq(&in_use, &shared.rate(0, 100.0, NOW)));
     }

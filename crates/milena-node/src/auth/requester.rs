@@ -8,8 +8,8 @@ use std::{
 use milena_net::Peer;
 
 use super::{
-    quotas::Spending,
-    rights::{Authorizer, KnownRights, Rights},
+    authorization::{Authorizer, CachedPermissions, Permissions},
+    quotas::QuotaUsage,
 };
 
 /// The client of a connection, with its cached permissions and quota usage.
@@ -18,12 +18,12 @@ pub struct Requester {
     /// The client's address and identity.
     pub peer: Arc<Peer>,
     /// The client's quota state.
-    pub spending: Spending,
+    pub spending: QuotaUsage,
     /// State that is dropped when the connection closes: share sessions.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Whether the connection has produced or fetched records.
     pub carries_records: AtomicBool,
-    rights: KnownRights,
+    rights: CachedPermissions,
 }
 
 impl Requester {
@@ -31,15 +31,15 @@ impl Requester {
     pub fn new(peer: Arc<Peer>) -> Arc<Requester> {
         Arc::new(Requester {
             peer,
-            spending: Spending::default(),
+            spending: QuotaUsage::default(),
             held: OnceLock::new(),
             carries_records: AtomicBool::new(false),
-            rights: KnownRights::default(),
+            rights: CachedPermissions::default(),
         })
     }
 
     /// Returns the client's current permissions.
-    pub fn rights(&self, authorizer: &Authorizer) -> Rights {
+    pub fn rights(&self, authorizer: &Authorizer) -> Permissions {
         authorizer.of(&self.peer, &self.rights)
     }
 }

@@ -15,7 +15,9 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
             Event::Epoch { group_id, epoch, members } => {
                 info!(group = group_id, epoch, members, "computed a new group assignment");
             }
-            Event::Converted { group_id, to } => info!(group = group_id, "group converted to the {to} protocol"),
+            Event::Converted { group_id, to } => {
+                info!(group = group_id, "group converted to the {to} protocol")
+            }
             Event::Rebalancing { group_id, generation_id, reason, member_id } => {
                 info!(
                     group = group_id,
@@ -28,7 +30,12 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
                 info!(group = group_id, generation = generation_id, "group is empty");
             }
             Event::Generation { group_id, generation_id, members } => {
-                info!(group = group_id, generation = generation_id, members, "group started a new generation");
+                info!(
+                    group = group_id,
+                    generation = generation_id,
+                    members,
+                    "group started a new generation"
+                );
             }
             Event::Stable { group_id, generation_id } => {
                 info!(group = group_id, generation = generation_id, "group is stable");
@@ -37,7 +44,12 @@ pub fn act_on(shard: &Shard<GroupCoordinator>, events: Vec<Event>) {
                 info!(group = group_id, member = member_id, "member removed: {reason}");
             }
             Event::Succeeded { group_id, member_id, predecessor } => {
-                info!(group = group_id, member = member_id, predecessor, "group member replaced its predecessor");
+                info!(
+                    group = group_id,
+                    member = member_id,
+                    predecessor,
+                    "group member replaced its predecessor"
+                );
             }
             Event::OffsetsExpired { group_id, count } => {
                 info!(group = group_id, count, "offsets expired");

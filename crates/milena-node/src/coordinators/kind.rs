@@ -104,10 +104,10 @@ pub trait HostedMachine:
     fn settings(config: &BrokerConfig) -> Self::Config;
 
     /// Handles the events of a shard.
-    fn happened(shard: &Shard<Self>, events: Vec<Self::Event>);
+    fn handle_events(shard: &Shard<Self>, events: Vec<Self::Event>);
 
     /// Returns the background task that runs while the shard is active.
-    fn look_after(_coordinators: Arc<Coordinators>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+    fn run_background(_coordinators: Arc<Coordinators>, _shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(pending())
     }
 }
@@ -134,11 +134,11 @@ impl HostedMachine for GroupCoordinator {
         settings::of(config)
     }
 
-    fn happened(shard: &Shard<Self>, events: Vec<groups::Event>) {
+    fn handle_events(shard: &Shard<Self>, events: Vec<groups::Event>) {
         events::act_on(shard, events);
     }
 
-    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+    fn run_background(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(super::share_jobs::run(coordinators, shard))
     }
 }

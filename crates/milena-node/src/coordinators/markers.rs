@@ -24,19 +24,19 @@ use tracing::debug;
 use super::{
     Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard,
 };
-use crate::peers::Unanswered;
+use crate::peers::PeerRequestError;
 
 /// Request version used between brokers.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// Time limit for replicating a marker, after which the sender retries.
-const REPLICATED: Duration = Duration::from_secs(2);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for a response.
-const ANSWER: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying rejected markers.
 const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 
 /// The result of sending markers to one leader.
-struct Told {
+struct SendResult {
     leader: i32,
     /// Markers that were written.
     done: Vec<Untold>,
@@ -45,12 +45,12 @@ struct Told {
 }
 
 /// Markers awaiting a response, by leader and transactional id.
-type Owed = HashMap<i32, HashMap<Arc<str>, Untold>>;
+type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, Untold>>;
 
 /// Sends a shard's markers while it is active, batching all pending markers per leader.
 pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
     let mut views = coordinators.node.view_changes();
-    let mut owed = Owed::new();
+    let mut owed = InFlightMarkers::new();
     let mut telling = FuturesUnordered::new();
     loop {
         for (leader, untold) in due(&coordinators, &shard, &owed) {
@@ -98,12 +98,12 @@ fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[Untold]) 
 fn due(
     coordinators: &Coordinators,
     shard: &Shard<TransactionCoordinator>,
-    owed: &Owed,
+    owed: &InFlightMarkers,
 ) -> BTreeMap<i32, Vec<Untold>> {
     let mut all = Vec::new();
     shard.look(|coordinator| all.extend(coordinator.markers()));
     let view = coordinators.node.view();
-    let due = Due::of(all, owed, |topic, index| leader(&view.image, topic, index));
+    let due = PendingMarkers::of(all, owed, |topic, index| leader(&view.image, topic, index));
     mark_markers_written(shard, &due.gone);
     mark_markers_lost(shard, &due.overtaken);
     due.by_leader
@@ -111,7 +111,7 @@ fn due(
 
 /// Pending markers, grouped by the action they need.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Due {
+struct PendingMarkers {
     by_leader: BTreeMap<i32, Vec<Untold>>,
     /// Markers for deleted partitions.
     gone: Vec<Untold>,
@@ -119,16 +119,16 @@ struct Due {
     overtaken: Vec<Untold>,
 }
 
-impl Due {
-    fn of(all: Vec<Untold>, owed: &Owed, leader: impl Fn(&str, i32) -> Leader) -> Due {
-        let mut due = Due::default();
+impl PendingMarkers {
+    fn of(all: Vec<Untold>, owed: &InFlightMarkers, leader: impl Fn(&str, i32) -> Leader) -> PendingMarkers {
+        let mut due = PendingMarkers::default();
         for untold in all {
             let (mut leaders, mut deleted, mut is_overtaken) = (BTreeMap::new(), Topics::new(), false);
             for (topic, indexes) in &untold.partitions {
                 for index in indexes {
                     let to: &mut Topics = match leader(topic, *index) {
                         Leader::Is(leader) => {
-                            is_overtaken |= is_owed_by_another(owed, leader, &untold, topic, *index);
+                            is_overtaken |= is_in_flight_elsewhere(owed, leader, &untold, topic, *index);
                             leaders.entry(leader).or_default()
                         }
                         Leader::NoSuchPartition => &mut deleted,
@@ -154,7 +154,13 @@ impl Due {
 }
 
 /// Returns whether the same marker for this partition is in flight to a different broker.
-fn is_owed_by_another(owed: &Owed, leader: i32, untold: &Untold, topic: &str, index: i32) -> bool {
+fn is_in_flight_elsewhere(
+    owed: &InFlightMarkers,
+    leader: i32,
+    untold: &Untold,
+    topic: &str,
+    index: i32,
+) -> bool {
     owed.iter().filter(|(other, _)| **other != leader).any(|(_, sent)| {
         sent.get(&untold.id).is_some_and(|sent| {
             let partitions = sent.partitions.get(topic);
@@ -183,14 +189,14 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     topic.partition(index).and_then(|state| state.leader).map_or(Leader::Unknown, Leader::Is)
 }
 
-async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> Told {
+async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> SendResult {
     let outcomes = if leader == coordinators.node.id {
         Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
     } else {
         let request = WriteTxnMarkersRequest::default().with_markers(untold.iter().map(marker_of).collect());
-        coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, ANSWER).await.map(codes)
+        coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, RESPONSE_TIMEOUT).await.map(codes)
     };
-    let mut told = Told { leader, done: Vec::new(), lost: Vec::new() };
+    let mut told = SendResult { leader, done: Vec::new(), lost: Vec::new() };
     let mut all_written = true;
     match outcomes {
         Ok(outcomes) => {
@@ -202,7 +208,7 @@ async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Ve
         }
         Err(error) => {
             debug!(me = coordinators.node.id, leader, %error, "cannot send transaction markers; retrying");
-            if matches!(error, Unanswered::Lost(_)) {
+            if matches!(error, PeerRequestError::Lost(_)) {
                 told.lost = untold;
             }
             all_written = false;
@@ -298,12 +304,12 @@ async fn write(
             _ => Err(ResponseError::NotLeaderOrFollower),
         };
     }
-    let has_marker = timeout(REPLICATED, wait_for_source_marker(&partition, marker.producer)).await;
+    let has_marker = timeout(REPLICATION_TIMEOUT, wait_for_source_marker(&partition, marker.producer)).await;
     if has_marker.map_err(|_| ResponseError::RequestTimedOut)? {
         return Ok(());
     }
     let produced = partition.write_marker(marker).map_err(|error| error.code)?;
-    match timeout(REPLICATED, partition.replicated(&produced)).await {
+    match timeout(REPLICATION_TIMEOUT, partition.replicated(&produced)).await {
         Ok(replicated) => replicated.map_err(|error| error.code),
         Err(_) => Err(ResponseError::RequestTimedOut),
     }
@@ -326,12 +332,12 @@ mod tests {
 
     #[test]
     fn a_marker_that_a_former_leader_may_still_read_is_sent_with_a_higher_epoch() {
-        let owed = Owed::from([(1, HashMap::from([("id".into(), untold(3))]))]);
-        let due = |epoch, leader| Due::of(vec![untold(epoch)], &owed, |_, _| Leader::Is(leader));
-        assert_eq!(due(3, 2), Due { overtaken: vec![untold(3)], ..Due::default() });
+        let owed = InFlightMarkers::from([(1, HashMap::from([("id".into(), untold(3))]))]);
+        let due = |epoch, leader| PendingMarkers::of(vec![untold(epoch)], &owed, |_, _| Leader::Is(leader));
+        assert_eq!(due(3, 2), PendingMarkers { overtaken: vec![untold(3)], ..PendingMarkers::default() });
         for (epoch, leader) in [(4, 2), (3, 1)] {
             let by_leader = BTreeMap::from([(leader, vec![untold(epoch)])]);
-            assert_eq!(due(epoch, leader), Due { by_leader, ..Due::default() });
+            assert_eq!(due(epoch, leader), PendingMarkers { by_leader, ..PendingMarkers::default() });
         }
     }
 }

@@ -21,10 +21,10 @@ use super::{Codes, Coordinators, TRANSACTIONS_TOPIC, coordinator_of};
 /// Request version used between brokers.
 const ADD_PARTITIONS_VERSION: i16 = 5;
 /// Time limit for a response.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for retries during a coordinator failover, which takes a few hundred milliseconds. The broker
 /// retries because a producer would back off exponentially.
-const SUCCESSOR: Duration = Duration::from_secs(1);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay between attempts, unless the metadata changes first.
 const ADD_PARTITIONS_RETRY_DELAY: Duration = Duration::from_millis(25);
 
@@ -44,13 +44,13 @@ pub struct Membership {
 /// Verifies or adds the partitions of a transaction, and returns an error code for each. Retries are safe,
 /// because the producer epoch is checked every time.
 pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
-    let deadline = Instant::now() + SUCCESSOR;
+    let deadline = Instant::now() + FAILOVER_TIMEOUT;
     let mut changes = coordinators.node.view_changes();
     loop {
         changes.mark_unchanged();
         let codes = ask(coordinators, asked).await;
         let now = Instant::now();
-        if now >= deadline || !codes.values().any(|code| passes(*code)) {
+        if now >= deadline || !codes.values().any(|code| is_transient(*code)) {
             return codes;
         }
         let _ = timeout_at(deadline.min(now + ADD_PARTITIONS_RETRY_DELAY), changes.changed()).await;
@@ -59,7 +59,7 @@ pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
 
 /// Returns whether an error is transient: the coordinator is unavailable or still completing the previous
 /// transaction.
-fn passes(code: i16) -> bool {
+fn is_transient(code: i16) -> bool {
     let passing = [
         Error::CoordinatorNotAvailable,
         Error::NotCoordinator,
@@ -110,7 +110,11 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
             }
         },
         Some(leader) => {
-            match coordinators.peers.ask(leader, ADD_PARTITIONS_VERSION, &request(asked), ANSWER).await {
+            match coordinators
+                .peers
+                .ask(leader, ADD_PARTITIONS_VERSION, &request(asked), RESPONSE_TIMEOUT)
+                .await
+            {
                 Ok(answer) if answer.error_code == 0 => codes(answer),
                 Ok(answer) => all(answer.error_code),
                 Err(error) => {
@@ -211,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_is_sent_to_the_next_coordinator_before_that_knows_it_waits() {
+    async fn request_waits_until_the_next_coordinator_sees_its_election() {
         let folder = tempfile::tempdir().unwrap();
         let coordinators = testing::coordinators(folder.path());
         let (_stop, stopped) = watch::channel(false);

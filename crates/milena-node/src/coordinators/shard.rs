@@ -51,7 +51,7 @@ struct Active<M> {
     /// Writes that are waiting to be appended.
     outbox: VecDeque<Write>,
     /// Whether the outbox is blocked until more replicas are in sync.
-    is_held_up: bool,
+    is_blocked: bool,
     /// Writes that are appended, but not below the high watermark yet.
     unreplicated: VecDeque<Appended>,
     /// Time at which the shard's task next wakes up.
@@ -106,7 +106,7 @@ impl<M: HostedMachine> Shard<M> {
             machine,
             memory: StateMemory::new(M::BUDGET),
             outbox: VecDeque::new(),
-            is_held_up: false,
+            is_blocked: false,
             unreplicated: VecDeque::new(),
             sleeps_until_ms: i64::MIN,
         }));
@@ -224,7 +224,7 @@ impl<M: HostedMachine> Shard<M> {
             // The client may have disconnected.
             let _ = token.send(response);
         }
-        M::happened(self, effects.events);
+        M::handle_events(self, effects.events);
         if effects.is_unwritable {
             self.refused("the record cannot be encoded in the log format");
         }
@@ -238,7 +238,9 @@ impl<M: HostedMachine> Shard<M> {
             while let Some(writes) = self.next_writes() {
                 match writer::write_records(&self.partition, self.leader_epoch, &writes) {
                     Ok(produced) => self.appended(&writes, produced),
-                    Err(error) if error.code == ResponseError::NotEnoughReplicas => self.hold_up(writes),
+                    Err(error) if error.code == ResponseError::NotEnoughReplicas => {
+                        self.requeue_writes(writes)
+                    }
                     Err(error) => self.refused(error),
                 }
             }
@@ -278,18 +280,18 @@ impl<M: HostedMachine> Shard<M> {
     }
 
     /// Requeues writes until enough replicas are in sync.
-    fn hold_up(&self, writes: Vec<Write>) {
+    fn requeue_writes(&self, writes: Vec<Write>) {
         if let State::Active(active) = &mut *self.state.lock() {
             writes.into_iter().rev().for_each(|write| active.outbox.push_front(write));
-            active.is_held_up = true;
+            active.is_blocked = true;
         }
     }
 
     /// Appends blocked writes if enough replicas are in sync again.
-    pub fn go_on(&self) {
+    pub fn resume_writes(&self) {
         match &mut *self.state.lock() {
-            State::Active(active) if active.is_held_up && self.partition.has_enough_in_sync() => {
-                active.is_held_up = false;
+            State::Active(active) if active.is_blocked && self.partition.has_enough_in_sync() => {
+                active.is_blocked = false;
             }
             _ => return,
         }
@@ -352,7 +354,7 @@ impl<M: HostedMachine> Shard<M> {
 impl<M: HostedMachine> Active<M> {
     /// Returns whether any write can be appended now.
     fn has_writes(&self) -> bool {
-        !self.outbox.is_empty() && !self.is_held_up
+        !self.outbox.is_empty() && !self.is_blocked
     }
 
     /// Reports committed writes to the state machine in order. A deposed leader cannot confirm any.

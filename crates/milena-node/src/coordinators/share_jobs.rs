@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{Coordinators, GroupCoordinator, shard::Shard, show_topics};
 
 /// Maximum number of concurrent share coordinator requests per group.
-pub const SHARE_PARTITIONS_AT_A_TIME: usize = 256;
+pub const MAX_CONCURRENT_SHARE_REQUESTS: usize = 256;
 
 /// Runs a shard's jobs while it is active.
 pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordinator>>) {
@@ -40,7 +40,8 @@ async fn run_job(coordinators: &Coordinators, job: Arc<StateJob>) -> (Arc<StateJ
     for (partition, change) in &job.changes {
         changes.push(change_state(coordinators, &job, *partition, *change));
     }
-    let outcomes: Vec<_> = stream::iter(changes).buffer_unordered(SHARE_PARTITIONS_AT_A_TIME).collect().await;
+    let outcomes: Vec<_> =
+        stream::iter(changes).buffer_unordered(MAX_CONCURRENT_SHARE_REQUESTS).collect().await;
     let failures: Failures = outcomes.into_iter().flatten().collect();
     if let Some(first) = failures.values().next() {
         let (group, partitions) = (&*job.group_id, failures.len());

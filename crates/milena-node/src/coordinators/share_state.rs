@@ -24,7 +24,7 @@ use super::{Coordinators, HostedMachine, Shards, shard::Shard};
 use crate::topics;
 
 /// Time limit for retries while a coordinator is moving or loading.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Initial and maximum delay between retries.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 /// Maximum number of concurrent requests to one broker. Each uses its own connection.
@@ -35,7 +35,7 @@ pub type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
 
 /// Limits on concurrent requests to remote share coordinators, by broker.
 #[derive(Default)]
-pub struct Turns(Mutex<HashMap<i32, Arc<Semaphore>>>);
+pub struct RequestLimits(Mutex<HashMap<i32, Arc<Semaphore>>>);
 
 impl HostedMachine for ShareCoordinator {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
@@ -55,7 +55,7 @@ impl HostedMachine for ShareCoordinator {
         }
     }
 
-    fn happened(shard: &Shard<Self>, events: Vec<Event>) {
+    fn handle_events(shard: &Shard<Self>, events: Vec<Event>) {
         for Event::Prunable(offset) in events {
             if offset > shard.partition.reader().log_start_offset() {
                 let partition = shard.partition.clone();
@@ -68,7 +68,7 @@ impl HostedMachine for ShareCoordinator {
         }
     }
 
-    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+    fn run_background(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         // Remove topics that were deleted while no coordinator was loaded.
         let image = coordinators.node.view().image.clone();
         let _ = shard.act(|coordinator, now_ms, effects| {
@@ -121,8 +121,10 @@ impl Coordinators {
         let (began, mut delay) = (Instant::now(), RETRY_DELAYS.0);
         loop {
             match self.ask_share_coordinator_once(key, request).await {
-                Err(refusal) if is_passing(refusal.code) && began.elapsed() < PATIENCE => sleep(delay).await,
-                Err(refusal) if is_passing(refusal.code) => return Err(unavailable(refusal.message)),
+                Err(refusal) if is_transient(refusal.code) && began.elapsed() < RETRY_TIMEOUT => {
+                    sleep(delay).await
+                }
+                Err(refusal) if is_transient(refusal.code) => return Err(unavailable(refusal.message)),
                 answer => return answer,
             }
             delay = delay.saturating_mul(2).min(RETRY_DELAYS.1);
@@ -185,7 +187,7 @@ impl Coordinators {
             Some(leader) if leader == self.node.id => self.ask_share_shard(index, key, request).await,
             Some(leader) => {
                 let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_BROKER));
-                let turns = self.share_turns.0.lock().entry(leader).or_insert_with(new).clone();
+                let turns = self.share_request_limits.0.lock().entry(leader).or_insert_with(new).clone();
                 let asked = Box::pin(async {
                     let _turn = turns.acquire().await;
                     remote::ask(&self.peers, leader, key, request).await
@@ -195,14 +197,14 @@ impl Coordinators {
                     |view: &View| (view.image.leader(SHARE_STATE_TOPIC, index) != Some(leader)).then_some(());
                 tokio::select! {
                     answer = asked => answer,
-                    Some(()) = self.node.wait_for(PATIENCE, has_moved) => Err(refusal(Error::NotCoordinator)),
+                    Some(()) = self.node.wait_for(RETRY_TIMEOUT, has_moved) => Err(refusal(Error::NotCoordinator)),
                 }
             }
         }
     }
 }
 
-fn is_passing(code: ResponseError) -> bool {
+fn is_transient(code: ResponseError) -> bool {
     use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     matches!(code, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
 }

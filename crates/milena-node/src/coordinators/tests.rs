@@ -121,7 +121,7 @@ async fn the_next_leader_epoch_finds_what_was_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_from_all_sides_are_in_the_log_in_the_order_that_they_took_effect() {
+async fn concurrent_commits_are_logged_in_order() {
     let dir = TempDir::new().unwrap();
     let partition = partition(&dir);
     let shard = start(&partition).await;
@@ -149,7 +149,7 @@ async fn commits_from_all_sides_are_in_the_log_in_the_order_that_they_took_effec
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_ends_without_anyone_asking() {
+async fn session_expires_without_further_requests() {
     let dir = TempDir::new().unwrap();
     let shard = start(&partition(&dir)).await;
     let (member_id, generation) = joined(join(&shard, 50)).await;
@@ -158,7 +158,7 @@ async fn a_session_ends_without_anyone_asking() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_wait_when_the_shard_closes_are_sent_away() {
+async fn waiting_clients_get_not_coordinator_on_close() {
     let dir = TempDir::new().unwrap();
     let shard = start(&partition(&dir)).await;
     let (member_id, generation) = joined(join(&shard, 60_000)).await;
@@ -173,7 +173,7 @@ async fn clients_that_wait_when_the_shard_closes_are_sent_away() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_a_record_is_refused_the_state_is_what_the_log_has() {
+async fn rejected_append_reloads_state_from_the_log() {
     let dir = TempDir::new().unwrap();
     let partition = partition(&dir);
     let shard = start(&partition).await;
@@ -208,10 +208,10 @@ async fn records_wait_until_enough_replicas_are_in_sync() {
     let (token, mut answer) = oneshot::channel();
     let request = commit_request(0, 7);
     shard.act(|coordinator, now_ms, effects| coordinator.commit(request, token, now_ms, effects)).unwrap();
-    shard.go_on();
+    shard.resume_writes();
     assert!(answer.try_recv().is_err() && partition.reader().log_end_offset() == 0);
     partition.act_on(&with_isr(3, &format!("{ME},1.00000001-0")), milena_replication::Source::Store);
-    shard.go_on();
+    shard.resume_writes();
     assert_eq!(partition.reader().log_end_offset(), 1);
 }
 
@@ -229,7 +229,7 @@ async fn a_shard_of_an_old_leader_epoch_writes_nothing() {
 
 /// No task follows the view here.
 #[tokio::test]
-async fn a_request_puts_changed_settings_in_force() {
+async fn request_applies_changed_config() {
     let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (shard, peers) = (start(&partition(&dir)).await, crate::testing::peers(folder.path()));
     let shards = super::Shards::new(&peers);

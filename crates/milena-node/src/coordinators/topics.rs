@@ -15,18 +15,18 @@ use crate::node::Node;
 pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
     // The address identifies the image, because the coordinator keeps the image alive.
-    coordinator.see_topics(Arc::as_ptr(&image).addr(), || Arc::new(Pictured(image)));
+    coordinator.see_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
 }
 
-struct Pictured(Arc<ClusterImage>);
+struct ImageTopics(Arc<ClusterImage>);
 
-impl std::fmt::Debug for Pictured {
+impl std::fmt::Debug for ImageTopics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} topics", self.0.topics.len())
     }
 }
 
-impl Topics for Pictured {
+impl Topics for ImageTopics {
     fn topic(&self, name: &str) -> Option<Topic> {
         let topic = self.0.topic(name)?;
         Some(Topic { id: topic.id, partitions: topic.partition_count() })

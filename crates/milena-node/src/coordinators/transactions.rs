@@ -42,7 +42,7 @@ impl HostedMachine for TransactionCoordinator {
         }
     }
 
-    fn happened(shard: &Shard<Self>, events: Vec<Event>) {
+    fn handle_events(shard: &Shard<Self>, events: Vec<Event>) {
         for event in events {
             match event {
                 Event::Initialized { id, producer } => {
@@ -59,7 +59,7 @@ impl HostedMachine for TransactionCoordinator {
         }
     }
 
-    fn look_after(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
+    fn run_background(coordinators: Arc<Coordinators>, shard: Arc<Shard<Self>>) -> BoxFuture<'static, ()> {
         Box::pin(markers::send(coordinators, shard))
     }
 }

@@ -55,7 +55,7 @@ const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
 
 /// The accounts of one broker.
 #[derive(Debug)]
-pub struct Accounts(ArcSwap<Book>);
+pub struct Accounts(ArcSwap<AccountTable>);
 
 /// A snapshot of one account.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ pub struct Statement {
 }
 
 #[derive(Clone, Debug)]
-struct Book {
+struct AccountTable {
     /// Always contains [`OTHERS`].
     applications: HashMap<Arc<str>, Application>,
     topic_accounts: usize,
@@ -91,7 +91,7 @@ struct Account {
 impl Default for Accounts {
     fn default() -> Accounts {
         let applications = [(Arc::from(OTHERS), Application::default())].into();
-        Accounts(ArcSwap::from_pointee(Book { applications, topic_accounts: 0 }))
+        Accounts(ArcSwap::from_pointee(AccountTable { applications, topic_accounts: 0 }))
     }
 }
 
@@ -143,7 +143,10 @@ impl Accounts {
             for (.., name, topic) in topics.iter().filter(|(_, is_idle, ..)| *is_idle) {
                 kept.get_mut(*name).and_then(|application| application.topics.remove(*topic));
             }
-            Book { topic_accounts: kept.values().map(|one| one.topics.len()).sum(), applications: kept }
+            AccountTable {
+                topic_accounts: kept.values().map(|one| one.topics.len()).sum(),
+                applications: kept,
+            }
         });
     }
 
@@ -160,7 +163,7 @@ impl Accounts {
     }
 }
 
-impl Book {
+impl AccountTable {
     /// Returns the account for this traffic, or `None` if a new one should be created.
     fn find(&self, application: &str, topic: &str) -> Option<&Account> {
         let application = match self.applications.get(application) {
@@ -177,7 +180,7 @@ impl Book {
     }
 
     /// Returns a copy in which [`Self::find`] succeeds for this application and topic.
-    fn with_account(&self, application: &str, topic: &str) -> Book {
+    fn with_account(&self, application: &str, topic: &str) -> AccountTable {
         let mut book = self.clone();
         let has_own = book.applications.contains_key(application) || book.has_room_for_application();
         let name = if has_own { application } else { OTHERS };
@@ -214,8 +217,7 @@ fn shortened(name: &str) -> &str {
 
 impl Collector for Accounts {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let help =
-            "Bytes of record batches from producers (in) and to consumers (out), by principal or else client id.";
+        let help = "Bytes of record batches from producers (in) and to consumers (out), by principal or else client id.";
         let mut family = encoder.encode_descriptor("application_bytes", help, None, MetricType::Counter)?;
         for Statement { application, topic, bytes } in self.statements() {
             // Always export these series, so that a sum without traffic is 0 instead of missing.
@@ -290,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stays_text_in_the_metrics() {
+    fn application_names_are_escaped_and_truncated() {
         let metrics = Metrics::new(std::iter::empty());
         metrics.accounts.count("a\"} 1\n\\\r", "t", Direction::Out, Crossing::Unknown, 7);
         metrics.accounts.count(&"ä".repeat(20_000), "t", Direction::In, Crossing::No, 8);

@@ -10,20 +10,20 @@ use prometheus_client::{
 /// Mirror metrics of the partitions that this broker leads.
 #[derive(Default)]
 pub struct MirrorMetrics {
-    lag_records: Family<OfTopic, Gauge>,
-    lag_seconds: Family<OfTopic, Gauge>,
-    stopped: Family<OfTopic, Gauge>,
-    fetched: Family<OfMirror, Counter>,
-    passed_on: Family<OfMirror, Counter>,
+    lag_records: Family<TopicLabels, Gauge>,
+    lag_seconds: Family<TopicLabels, Gauge>,
+    stopped: Family<TopicLabels, Gauge>,
+    fetched: Family<MirrorLabels, Counter>,
+    passed_on: Family<MirrorLabels, Counter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OfMirror {
+struct MirrorLabels {
     mirror: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OfTopic {
+struct TopicLabels {
     mirror: String,
     topic: String,
 }
@@ -37,7 +37,11 @@ impl MirrorMetrics {
                 "Records not yet mirrored from the source, for partitions led here",
                 &all.lag_records,
             ),
-            ("mirror_lag_seconds", "Time since the partitions were last caught up with the source", &all.lag_seconds),
+            (
+                "mirror_lag_seconds",
+                "Time since the partitions were last caught up with the source",
+                &all.lag_seconds,
+            ),
             ("mirror_stopped_partitions", "Partitions led here that cannot follow the source", &all.stopped),
         ] {
             registry.register(name, help, family.clone());
@@ -53,7 +57,7 @@ impl MirrorMetrics {
 
     /// Updates the gauges of a topic.
     pub fn show(&self, mirror: &str, topic: &str, lag: Lag, stopped: i64) {
-        let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
+        let labels = TopicLabels { mirror: mirror.to_owned(), topic: topic.to_owned() };
         self.lag_records.get_or_create(&labels).set(lag.records);
         self.lag_seconds.get_or_create(&labels).set(lag.seconds);
         self.stopped.get_or_create(&labels).set(stopped);
@@ -61,7 +65,7 @@ impl MirrorMetrics {
 
     /// Removes the gauges of a topic.
     pub fn hide(&self, mirror: &str, topic: &str) {
-        let labels = OfTopic { mirror: mirror.to_owned(), topic: topic.to_owned() };
+        let labels = TopicLabels { mirror: mirror.to_owned(), topic: topic.to_owned() };
         for family in [&self.lag_records, &self.lag_seconds, &self.stopped] {
             family.remove(&labels);
         }
@@ -69,11 +73,11 @@ impl MirrorMetrics {
 
     /// Returns the counter of bytes fetched from a mirror's source.
     pub fn fetched_bytes(&self, mirror: &str) -> Counter {
-        self.fetched.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
+        self.fetched.get_or_create(&MirrorLabels { mirror: mirror.to_owned() }).clone()
     }
 
     /// Returns the counter of bytes proxied to a mirror's source.
     pub fn passed_on_bytes(&self, mirror: &str) -> Counter {
-        self.passed_on.get_or_create(&OfMirror { mirror: mirror.to_owned() }).clone()
+        self.passed_on.get_or_create(&MirrorLabels { mirror: mirror.to_owned() }).clone()
     }
 }

@@ -27,11 +27,11 @@ use super::{
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
     wire,
-    wire::{Ask, Asks, Hello, Welcome},
+    wire::{Hello, PartitionRequest, RequestFrame, Welcome},
 };
 
 /// Time without a frame after which the follower reconnects. The leader sends a heartbeat every 500 ms.
-const SILENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff between connection attempts.
 const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(20))
@@ -40,9 +40,9 @@ const RECONNECT_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// Delay before a failed partition is fetched again.
 const FAILED_APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Minimum interval between heartbeats, which the follower sends in reply to the leader's.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(400);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 /// Maximum number of partition requests per frame.
-const ASKS: u32 = 8_192;
+const MAX_REQUESTS_PER_FRAME: u32 = 8_192;
 
 /// A command for a fetcher.
 pub enum Command {
@@ -65,14 +65,14 @@ pub struct Fetcher {
     left: Vec<(u32, Option<Successor>)>,
     /// Whether the leader accepts reports of a new leader. It needs them if it alone is cut off from the API
     /// server, because it would keep leading while clients wait.
-    hears_of_successors: bool,
+    supports_successors: bool,
     /// Whether the leader accepts reports that a replica is copying its whole log.
-    hears_of_copies: bool,
+    supports_full_copies: bool,
     failed: HashSet<u32>,
     /// Slots whose append failure must be reported to the leader.
     stuck: Vec<u32>,
     /// Time of the last frame sent to the leader.
-    spoke_at: Instant,
+    last_sent_at: Instant,
     /// Slots that must be flushed before they fetch more (`flush.messages`).
     flushing: HashSet<u32>,
     /// Partitions that are throttled and have to wait.
@@ -85,7 +85,7 @@ struct Followed {
     partition: Arc<Partition>,
     asked: Option<FollowerFetch>,
     /// Whether records arrived after a gap, so that the slot must be reset on the leader.
-    anew: bool,
+    needs_reset: bool,
 }
 
 /// Why a session ended without an error.
@@ -108,11 +108,11 @@ impl Fetcher {
             next: 0,
             due: Vec::new(),
             left: Vec::new(),
-            hears_of_successors: false,
-            hears_of_copies: false,
+            supports_successors: false,
+            supports_full_copies: false,
             failed: HashSet::new(),
             stuck: Vec::new(),
-            spoke_at: Instant::now(),
+            last_sent_at: Instant::now(),
             flushing: HashSet::new(),
             held: HashSet::new(),
             flushed: Arc::default(),
@@ -181,7 +181,7 @@ impl Fetcher {
                 let followed = followed.or_insert_with(|| Followed {
                     partition: partition.clone(),
                     asked: None,
-                    anew: false,
+                    needs_reset: false,
                 });
                 followed.partition = partition;
                 self.due.push(number);
@@ -204,16 +204,21 @@ impl Fetcher {
         };
         let hello = Hello { follower, leader: self.leader };
         frame::write(&connection, &[hello.encode().freeze()]).await?;
-        let welcome = timeout(SILENCE, frames.next(&connection)).await??;
+        let welcome = timeout(READ_TIMEOUT, frames.next(&connection)).await??;
         let welcome = Welcome::decode(welcome).map_err(super::session::invalid)?;
-        self.hears_of_successors = welcome.hears_of_successors();
-        self.hears_of_copies = welcome.hears_of_copies();
+        self.supports_successors = welcome.supports_successors();
+        self.supports_full_copies = welcome.supports_full_copies();
         if welcome.leader != self.leader {
             let text = format!("found broker {} at the address of broker {}", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
         }
-        self.peers.replication.health.lock().on_answer(self.leader);
-        info!(me = self.peers.node.id, leader = self.leader, partitions = self.followed.len(), "following the leader");
+        self.peers.replication.health.lock().on_leader_connected(self.leader);
+        info!(
+            me = self.peers.node.id,
+            leader = self.leader,
+            partitions = self.followed.len(),
+            "following the leader"
+        );
         // A new session has no state on the leader, so request every partition.
         self.left.clear();
         self.stuck.clear();
@@ -239,7 +244,7 @@ impl Fetcher {
         let mut retry_at = Instant::now();
         let mut share = FairShare::default();
         loop {
-            self.send_asks(connection).await?;
+            self.send_requests(connection).await?;
             if self.followed.is_empty() {
                 return Ok(Ended::Idle);
             }
@@ -252,11 +257,11 @@ impl Fetcher {
                         self.apply_command(command);
                     }
                 }
-                frame = timeout(SILENCE, frames.next(connection)) => {
+                frame = timeout(READ_TIMEOUT, frames.next(connection)) => {
                     let frame = frame??;
                     let bytes = frame.len();
-                    if self.apply_answers(frame)? == 0 {
-                        frames.let_go();
+                    if self.apply_responses(frame)? == 0 {
+                        frames.release_buffer();
                     }
                     share.count(bytes).await;
                 }
@@ -273,12 +278,12 @@ impl Fetcher {
     }
 
     /// Sends all pending partition requests.
-    async fn send_asks(&mut self, connection: &Connection) -> io::Result<()> {
-        let mut asks = Asks::default();
+    async fn send_requests(&mut self, connection: &Connection) -> io::Result<()> {
+        let mut asks = RequestFrame::default();
         for (number, successor) in std::mem::take(&mut self.left) {
-            let successor = successor.filter(|_| self.hears_of_successors);
-            asks.push(number, &successor.map_or(Ask::Leave, Ask::Replaced));
-            if asks.len() >= ASKS {
+            let successor = successor.filter(|_| self.supports_successors);
+            asks.push(number, &successor.map_or(PartitionRequest::Leave, PartitionRequest::Replaced));
+            if asks.len() >= MAX_REQUESTS_PER_FRAME {
                 frame::write(connection, &[asks.take_frame().freeze()]).await?;
             }
         }
@@ -295,42 +300,42 @@ impl Fetcher {
             let next = one.partition.next_fetch().filter(|(leader, _)| *leader == self.leader);
             let next = next.map(|(_, fetch)| fetch);
             let (topic, partition) = (one.partition.topic_id, one.partition.index);
-            let is_new_to_leader = one.asked.is_none() || one.anew;
-            if std::mem::take(&mut one.anew) {
-                asks.push(number, &Ask::Leave);
+            let is_new_to_leader = one.asked.is_none() || one.needs_reset;
+            if std::mem::take(&mut one.needs_reset) {
+                asks.push(number, &PartitionRequest::Leave);
             }
             match next {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
-                    asks.push(number, &Ask::Fetch { topic, partition, fetch, log_start });
-                    if is_new_to_leader && self.hears_of_copies && one.partition.copies_anew() {
-                        asks.push(number, &Ask::CopiesAnew);
+                    asks.push(number, &PartitionRequest::Fetch { topic, partition, fetch, log_start });
+                    if is_new_to_leader && self.supports_full_copies && one.partition.copies_anew() {
+                        asks.push(number, &PartitionRequest::FullCopy);
                     }
                 }
-                None if one.asked.is_some() => asks.push(number, &Ask::Leave),
+                None if one.asked.is_some() => asks.push(number, &PartitionRequest::Leave),
                 None => {}
             }
             one.asked = next;
-            if asks.len() >= ASKS {
+            if asks.len() >= MAX_REQUESTS_PER_FRAME {
                 frame::write(connection, &[asks.take_frame().freeze()]).await?;
             }
         }
         for number in std::mem::take(&mut self.stuck) {
-            asks.push(number, &Ask::CannotAppend);
+            asks.push(number, &PartitionRequest::CannotAppend);
         }
         if !asks.is_empty() {
             frame::write(connection, &[asks.take_frame().freeze()]).await?;
-            self.spoke_at = Instant::now();
-        } else if self.spoke_at.elapsed() >= SIGN_OF_LIFE {
-            frame::write(connection, &[wire::encode_sign_of_life().freeze()]).await?;
-            self.spoke_at = Instant::now();
+            self.last_sent_at = Instant::now();
+        } else if self.last_sent_at.elapsed() >= HEARTBEAT_INTERVAL {
+            frame::write(connection, &[wire::encode_heartbeat().freeze()]).await?;
+            self.last_sent_at = Instant::now();
         }
         Ok(())
     }
 
     /// Applies a frame from the leader and returns the number of partitions in it.
-    fn apply_answers(&mut self, frame: Bytes) -> io::Result<usize> {
-        let all = wire::decode_answers(frame).map_err(super::session::invalid)?;
+    fn apply_responses(&mut self, frame: Bytes) -> io::Result<usize> {
+        let all = wire::decode_responses(frame).map_err(super::session::invalid)?;
         let count = all.len();
         for told in all {
             let Some(one) = self.followed.get_mut(&told.slot) else { continue };
@@ -343,7 +348,7 @@ impl Fetcher {
                 };
                 // The leader does not know that the records before these are missing here.
                 if !told.records.is_empty() && one.asked.is_some_and(is_ahead) {
-                    one.anew = true;
+                    one.needs_reset = true;
                     if !self.failed.contains(&told.slot) {
                         self.due.push(told.slot);
                     }

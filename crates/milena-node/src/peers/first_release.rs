@@ -12,7 +12,7 @@ use tokio::{sync::watch, time::timeout};
 use super::{Peers, session, session::invalid, wire::Hello};
 
 /// Maximum wait for the Lease of a broker that has just started.
-const LEASE_ARRIVES: Duration = Duration::from_secs(2);
+const LEASE_WAIT: Duration = Duration::from_secs(2);
 
 /// Serves a follower that opened a replication session on the client port.
 ///
@@ -28,8 +28,10 @@ pub async fn serve_first_release(
     let follower = Hello::decode(hello.clone()).map_err(invalid)?.follower.broker;
     let mut images = peers.node.control.image();
     let is_there = images.wait_for(|image| image.is_first_release_at(follower, from));
-    if !matches!(timeout(LEASE_ARRIVES, is_there).await, Ok(Ok(_))) {
-        let text = format!("the peer claims to be broker {follower}, whose Lease does not allow replication on the client port");
+    if !matches!(timeout(LEASE_WAIT, is_there).await, Ok(Ok(_))) {
+        let text = format!(
+            "the peer claims to be broker {follower}, whose Lease does not allow replication on the client port"
+        );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let id = peers.node.id;

@@ -6,7 +6,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use milena_net::Connection;
 
 /// Bytes reserved up front for a frame. For a longer frame, the buffer grows as data arrives.
-const TRUSTED: usize = 1024 * 1024;
+const MAX_PREALLOCATED_BYTES: usize = 1024 * 1024;
 
 /// A cancel-safe frame reader.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Frames {
     }
 
     /// Frees the buffer if it is empty, so that an idle session holds no memory.
-    pub fn let_go(&mut self) {
+    pub fn release_buffer(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
@@ -50,7 +50,7 @@ impl Frames {
                     whole - self.buffer.len()
                 }
             };
-            self.buffer.reserve(missing.min(TRUSTED.max(self.buffer.len())));
+            self.buffer.reserve(missing.min(MAX_PREALLOCATED_BYTES.max(self.buffer.len())));
             match connection.try_read(&mut self.buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) => {}
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn frames_come_whole_however_they_are_cut() {
+    async fn fragmented_frames_are_reassembled() {
         let (one, other) = pair().await;
         let large = vec![7; 3_000_000];
         let expected = large.clone();

@@ -19,21 +19,21 @@ const FELL_SILENT_MS: i64 = 1_000;
 
 /// Time that leaders leave to the operator to remove a dead broker from ISRs. The operator does so along with
 /// its elections, in one write per object (rule 7).
-const OPERATOR_FIRST: Duration = Duration::from_secs(1);
+const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
 /// The shorter wait once all of the dead broker's partitions have new leaders. The operator will not remove
 /// the remaining entries, because a leader did not respond to it in time. `acks=all` writes block until they
 /// are removed.
-const ELECTED: Duration = Duration::from_millis(50);
+const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum time after a leader disconnects that requests wait for the next leader. When a process dies, its
 /// clients query other brokers within a millisecond, usually before the election. If librdkafka gets the old
 /// leader or none, it asks again only after a second.
-const ELECTION: Duration = Duration::from_millis(500);
+const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// Time after a refused connection during which clients are told that the broker leads nothing. Then the
 /// metadata image applies again.
-const LEADS_NOTHING: Duration = Duration::from_millis(250);
+const SHOWN_DOWN_TIME: Duration = Duration::from_millis(250);
 
 /// Time for which a broker that is down stays in metadata responses, because it usually returns soon.
 ///
@@ -43,12 +43,12 @@ const LEADS_NOTHING: Duration = Duration::from_millis(250);
 /// kafka-python raises an error if several listed brokers are down.
 ///
 /// Reconnection attempts are at most 500 ms apart, so a disconnect after this time is a new outage.
-const LISTED: Duration = Duration::from_millis(1_500);
+const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 
 /// The health of all other brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    brokers: BTreeMap<i32, Record>,
+    brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<Silence>,
     /// Whether silent followers stay in the ISR for now, because one of them should become the leader.
     pub keeps_silent: bool,
@@ -56,17 +56,17 @@ pub struct Health {
 
 /// The health of one broker.
 #[derive(Clone, Debug, Default)]
-struct Record {
+struct BrokerHealth {
     lease: Lease,
     /// When the Lease expired. `None` while it is renewed, or if it never was.
     expired_at: Option<Instant>,
     /// The broker ended a connection, or refused one, and has not been reached since.
-    hung_up: Option<HungUp>,
+    hung_up: Option<Disconnect>,
     /// Whether the broker's connection closed and its port refuses connections. Cleared when it reconnects.
     has_no_process: bool,
     /// The broker has no process, or no Lease.
     death: Option<Death>,
-    heard: Heard,
+    heard: Activity,
 }
 
 /// The state of a broker's Lease in the metadata image.
@@ -81,7 +81,7 @@ enum Lease {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct HungUp {
+struct Disconnect {
     first: Instant,
     last: Instant,
 }
@@ -97,7 +97,7 @@ enum Death {
 
 /// A follower's silence, counted in ticks so that a pause of this broker does not count against the follower.
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct Activity {
     silent_rounds: u32,
     /// Whether the follower has sent a frame and not disconnected since.
     once: bool,
@@ -113,9 +113,9 @@ struct Silence {
 
 impl Health {
     /// Handles a new metadata image.
-    pub fn on_picture(&mut self, image: &ClusterImage, now: Instant) {
+    pub fn on_image(&mut self, image: &ClusterImage, now: Instant) {
         for id in image.brokers.keys().filter(|id| !self.brokers.contains_key(id)).collect::<Vec<_>>() {
-            self.brokers.insert(*id, Record::default());
+            self.brokers.insert(*id, BrokerHealth::default());
         }
         for (id, record) in &mut self.brokers {
             let lease = match image.brokers.get(id) {
@@ -135,7 +135,7 @@ impl Health {
     }
 
     /// Handles a follower's connection. Returns whether it was considered dead.
-    pub fn on_call(&mut self, broker: i32, now: Instant) -> bool {
+    pub fn on_follower_connected(&mut self, broker: i32, now: Instant) -> bool {
         let record = self.brokers.entry(broker).or_default();
         record.hung_up = None;
         let was_dead = std::mem::take(&mut record.has_no_process);
@@ -144,25 +144,25 @@ impl Health {
     }
 
     /// Handles a successful connection to a leader.
-    pub fn on_answer(&mut self, broker: i32) {
+    pub fn on_leader_connected(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().hung_up = None;
     }
 
     /// Handles a frame from a follower.
     pub fn on_heard(&mut self, broker: i32) {
-        self.brokers.entry(broker).or_default().heard = Heard { silent_rounds: 0, once: true };
+        self.brokers.entry(broker).or_default().heard = Activity { silent_rounds: 0, once: true };
     }
 
     /// Handles a follower closing its session, which does not count as falling silent.
-    pub fn on_goodbye(&mut self, broker: i32) {
+    pub fn on_session_closed(&mut self, broker: i32) {
         self.brokers.entry(broker).or_default().heard.once = false;
     }
 
     /// Handles a refused connection, or one that closed as if the broker's process had died.
     pub fn on_hang_up(&mut self, broker: i32, now: Instant) {
         let record = self.brokers.entry(broker).or_default();
-        let known = record.hung_up.filter(|known| now.duration_since(known.last) < LISTED);
-        record.hung_up = Some(HungUp { first: known.map_or(now, |known| known.first), last: now });
+        let known = record.hung_up.filter(|known| now.duration_since(known.last) < STAY_LISTED_TIME);
+        record.hung_up = Some(Disconnect { first: known.map_or(now, |known| known.first), last: now });
     }
 
     /// Handles a follower that has no session left and whose port refuses connections. Returns whether this
@@ -183,7 +183,7 @@ impl Health {
             heard.silent_rounds = heard.silent_rounds.saturating_add(1);
         }
         for (_, record) in self.brokers.iter_mut().filter(|(id, _)| !expected.contains(id)) {
-            record.heard = Heard::default();
+            record.heard = Activity::default();
         }
         let rounds = silence.as_millis().div_ceil(round.as_millis().max(1));
         self.silence = Some(Silence {
@@ -203,7 +203,7 @@ impl Health {
 
     /// Returns the next time at which this broker takes over an ISR removal from the operator.
     pub fn next_due(&self) -> Option<Instant> {
-        let until = |record: &Record| match record.death {
+        let until = |record: &BrokerHealth| match record.death {
             Some(Death::LeftToOperator(until)) => Some(until),
             _ => None,
         };
@@ -211,7 +211,7 @@ impl Health {
     }
 
     /// Returns the health of a broker as a follower of the partition `key`.
-    pub fn belief(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
+    pub fn peer_health(&self, broker: i32, key: &PartitionKey) -> PeerHealth {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match (&record.lease, record.death) {
             (Lease::Renewed(offline), None) if !offline.contains(key) => self.silence_of(record),
@@ -220,7 +220,7 @@ impl Health {
         }
     }
 
-    fn silence_of(&self, record: &Record) -> PeerHealth {
+    fn silence_of(&self, record: &BrokerHealth) -> PeerHealth {
         match self.silence {
             Some(Silence { rounds, patience_ms })
                 if record.heard.silent_rounds >= rounds && !self.keeps_silent =>
@@ -244,8 +244,9 @@ impl Health {
 
     /// Returns the metadata image for clients, in which brokers that just disconnected are down.
     pub fn shown(&self, image: &Arc<ClusterImage>, now: Instant) -> Arc<ClusterImage> {
-        let has_hung_up = |(id, record): (&i32, &Record)| {
-            let is_down = record.hung_up.is_some_and(|known| now.duration_since(known.last) < LEADS_NOTHING);
+        let has_hung_up = |(id, record): (&i32, &BrokerHealth)| {
+            let is_down =
+                record.hung_up.is_some_and(|known| now.duration_since(known.last) < SHOWN_DOWN_TIME);
             (is_down && image.live_broker(*id).is_some()).then_some(*id)
         };
         let mut down = self.brokers.iter().filter_map(has_hung_up).peekable();
@@ -265,31 +266,31 @@ impl Health {
     pub fn is_listed(&self, broker: i32, now: Instant) -> bool {
         let Some(record) = self.brokers.get(&broker) else { return false };
         let went = [record.hung_up.map(|known| known.last), record.expired_at];
-        went.into_iter().flatten().any(|at| now.duration_since(at) < LISTED)
+        went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
     }
 
     /// Returns the brokers that just disconnected, each with the deadline until which requests wait for its
     /// successor.
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
-        let ends = |(id, record): (&i32, &Record)| Some((*id, record.hung_up?.first + ELECTION));
+        let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
     }
 }
 
-impl Record {
+impl BrokerHealth {
     /// Updates the death record. A broker that reconnected and is gone again counts as a new death.
     fn note_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
             // A broker that is not in the image is removed at once.
             Lease::Unknown => self.death,
-            _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_FIRST))),
+            _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
         };
     }
 
     /// Shortens the wait for the operator once the dead broker leads nothing.
     fn note_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
-        let soon = now + ELECTED;
+        let soon = now + POST_ELECTION_GRACE;
         if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)
             && !image.is_led_by(broker)
         {

@@ -16,7 +16,7 @@ use super::Peers;
 /// Time limit for each step of the handshake.
 const INTRODUCTION_STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for the metadata image to contain the new key of a process that has just started.
-const NEWS_ARRIVES: Duration = Duration::from_secs(2);
+const NEW_KEY_WAIT: Duration = Duration::from_secs(2);
 
 /// The TLS identity of this broker on the internal port.
 pub struct Identity {
@@ -29,7 +29,8 @@ impl Identity {
     /// # Errors
     /// The key is not usable for TLS.
     pub fn new(key: &KeyPair) -> Result<Identity, String> {
-        let tls = Tls::new(key).map_err(|error| format!("cannot set up TLS for the internal port: {error}"))?;
+        let tls =
+            Tls::new(key).map_err(|error| format!("cannot set up TLS for the internal port: {error}"))?;
         Ok(Identity { tls })
     }
 }
@@ -54,9 +55,10 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
     let key = key_of(&connection)?;
     let frame = timeout(INTRODUCTION_STEP_TIMEOUT, read_frame(&mut connection, MAX_INTRODUCTION)).await??;
     let Introduction { from, to, encrypt } = Introduction::decode(&frame).map_err(invalid)?;
-    let refused = (!is_known(peers, from, key).await).then(|| format!("{from} presented a key that is not registered for it"));
+    let refused = (!is_known(peers, from, key).await)
+        .then(|| format!("{from} presented a key that is not registered for it"));
     let reception = IntroductionResponse {
-        // Only a member of the cluster is told this broker's id.
+        // Reveal this broker's id only to members of the cluster.
         broker: if refused.is_some() { to } else { peers.node.id },
         encrypt: encrypt || encrypts(peers),
         refused,
@@ -67,7 +69,10 @@ pub async fn receive(connection: Connection, peers: &Peers) -> io::Result<Proven
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
     }
     if to != peers.node.id {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("{from} expected broker {to} at this address")));
+        return Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("{from} expected broker {to} at this address"),
+        ));
     }
     // Set once, here.
     let _ = connection.peer().member.set(from);
@@ -85,7 +90,9 @@ pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::R
     let mut connection =
         connection.connect_tls(peers.identity.tls.client.clone(), name, INTRODUCTION_STEP_TIMEOUT).await?;
     if !is_known(peers, Member::Broker(other), key_of(&connection)?).await {
-        let text = format!("the process at the address of broker {other} presented a key that is not registered for it");
+        let text = format!(
+            "the process at the address of broker {other} presented a key that is not registered for it"
+        );
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let introduction =
@@ -100,7 +107,7 @@ pub async fn present(connection: Connection, peers: &Peers, other: i32) -> io::R
 async fn is_known(peers: &Peers, member: Member, key: PublicKey) -> bool {
     let mut images = peers.node.control.image();
     let known = images.wait_for(|image| image.key_of(member, peers.node.id) == Some(key));
-    matches!(timeout(NEWS_ARRIVES, known).await, Ok(Ok(_)))
+    matches!(timeout(NEW_KEY_WAIT, known).await, Ok(Ok(_)))
 }
 
 /// Waits until `member` has a different key or has left the cluster.

@@ -19,7 +19,7 @@ use tokio::{
 };
 use tracing::{debug, info};
 
-use super::{Peers, health::Health, relief, relief::Relief};
+use super::{Peers, health::Health, isolation, isolation::IsolationDetector};
 
 /// How often leaders check for followers that are behind, and for changes to repeat.
 const TICK: Duration = Duration::from_millis(500);
@@ -38,7 +38,7 @@ pub async fn maintain(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut views = peers.node.view_changes();
     let mut seen = peers.node.view();
-    let mut relief = Relief::new(peers.replication.relief.clone());
+    let mut relief = IsolationDetector::new(peers.replication.relief.clone());
     // The health against which all partitions were last checked.
     let mut health = peers.replication.current_health();
     loop {
@@ -88,7 +88,7 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let followers = expected(&view, peers.node.id);
                 health = peers.replication.count_round(&followers, TICK, peers.node.config().replica_silence);
-                health.keeps_silent = relief.count_round(|| relief::followers_heard(&view, &health, peers.node.id));
+                health.keeps_silent = relief.count_round(|| isolation::followers_heard(&view, &health, peers.node.id));
                 peers.replication.keep_silent(health.keeps_silent);
                 let to_send = view.hosted.replicas().map(|replica| replica.bytes_to_send()).sum();
                 peers.node.control.lacks(peers.node.id, to_send);
@@ -127,7 +127,7 @@ fn expected(view: &View, me: i32) -> BTreeSet<i32> {
 /// Returns whether the ISR contains a broker that is considered dead.
 fn has_dead(partition: &Partition, health: &Health) -> bool {
     let (state, key) = (partition.state(), partition.key());
-    state.isr.iter().any(|member| health.belief(member.broker, &key) == PeerHealth::Dead)
+    state.isr.iter().any(|member| health.peer_health(member.broker, &key) == PeerHealth::Dead)
 }
 
 fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
@@ -153,7 +153,7 @@ async fn propose_changes(
     let max_lag_ms = peers.node.config().replica_lag_ms;
     let propose = |partition: &Arc<Partition>| {
         let key = partition.key();
-        let change = partition.propose(max_lag_ms, |id| health.belief(id, &key))?;
+        let change = partition.propose(max_lag_ms, |id| health.peer_health(id, &key))?;
         Some((partition.clone(), change))
     };
     let proposed: Vec<(Arc<Partition>, Change)> = partitions.iter().filter_map(propose).collect();
@@ -175,7 +175,12 @@ async fn propose_changes(
     peers.node.control.change_isr(changes, Box::new(answered)).await;
     // A follower may have reconnected during its removal, and would send nothing more for idle partitions.
     taken_for_dead(&proposed, health).into_iter().for_each(|id| peers.replication.close_sessions(id));
-    info!(me = peers.node.id, proposed = proposed.len(), made = made.load(Ordering::Relaxed), "submitted ISR changes");
+    info!(
+        me = peers.node.id,
+        proposed = proposed.len(),
+        made = made.load(Ordering::Relaxed),
+        "submitted ISR changes"
+    );
     let moved =
         |(partition, change): (Arc<Partition>, Change)| change.new.is_reassigning().then_some(partition);
     proposed.into_iter().filter_map(moved).collect()
@@ -187,7 +192,7 @@ fn taken_for_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTr
     for (partition, Change { old, new }) in proposed {
         let key = partition.key();
         let removed = old.isr.iter().map(|member| member.broker).filter(|id| new.in_isr(*id).is_none());
-        dead.extend(removed.filter(|id| health.belief(*id, &key) == PeerHealth::Dead));
+        dead.extend(removed.filter(|id| health.peer_health(*id, &key) == PeerHealth::Dead));
     }
     dead
 }
@@ -210,7 +215,7 @@ mod tests {
     use crate::testing::{broker_info, peers};
 
     #[test]
-    fn only_partitions_that_a_picture_changes_are_checked() {
+    fn only_changed_topics_are_checked() {
         let replica = Arc::new(leads(4));
         let id = replica.topic_id;
         let mut hosted = Hosted::default();
@@ -237,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_taken_out_as_dead_are_told_from_those_that_are_behind() {
+    fn dead_replicas_are_distinguished_from_lagging_ones() {
         let state =
             |isr: &str| format!("replicas=0,1,2 leader=0 leaderEpoch=5 partitionEpoch=7 isr={isr} elr=");
         let (all, one) = ("0.00000001-0,1.00000002-0,2.00000003-0", "0.00000001-0");
@@ -249,12 +254,12 @@ mod tests {
         assert!(taken_for_dead(&proposed(all), &health).is_empty());
         let mut image = ClusterImage::default();
         image.brokers.insert(2, broker_info(true));
-        health.on_picture(&image, Instant::now());
+        health.on_image(&image, Instant::now());
         assert_eq!(taken_for_dead(&proposed(one), &health), [1].into());
     }
 
     #[test]
-    fn only_followers_that_are_up_are_expected_to_call() {
+    fn only_live_followers_are_expected_to_fetch() {
         let view = |follower_is_up, leads_one: bool| {
             let mut view = View::default();
             let brokers = [(0, broker_info(true)), (1, broker_info(follower_is_up)), (2, broker_info(true))];
@@ -273,7 +278,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_follower_that_has_called_while_it_is_taken_out_is_to_call_again() {
+    async fn session_is_closed_when_follower_is_removed_as_dead() {
         let folder = tempfile::tempdir().unwrap();
         let (peers, partition) = (peers(folder.path()), Arc::new(leads(4)));
         let both = "replicas=0,1 leader=0 leaderEpoch=6 partitionEpoch=8 isr=0.00000001-0,1.00000002-0 elr=";

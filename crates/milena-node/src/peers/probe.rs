@@ -18,7 +18,7 @@ use super::{Peers, health::Health, identity::present};
 /// Address of other brokers in the same process.
 const LOOPBACK: &str = "127.0.0.1";
 /// Time limit for establishing a connection.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time within which a follower reconnects if only its connection broke.
 const GRACE: Duration = Duration::from_millis(30);
 /// Number of probes after a session ends.
@@ -44,11 +44,12 @@ pub async fn reach(peers: &Peers, other: i32) -> io::Result<Connection> {
 async fn connect(broker: &BrokerInfo) -> io::Result<Connection> {
     match broker.internal {
         Some(endpoint) => {
-            Connection::open(broker.pod_ip.as_deref().unwrap_or(LOOPBACK), endpoint.port, CONNECT).await
+            Connection::open(broker.pod_ip.as_deref().unwrap_or(LOOPBACK), endpoint.port, CONNECT_TIMEOUT)
+                .await
         }
         None => {
             let host = broker.pod_ip.as_deref().or(broker.host.as_deref()).unwrap_or(LOOPBACK);
-            Connection::open(host, broker.port, CONNECT).await
+            Connection::open(host, broker.port, CONNECT_TIMEOUT).await
         }
     }
 }
@@ -83,12 +84,12 @@ pub async fn probe_follower(peers: Arc<Peers>, follower: i32) {
 /// Records a connection error from a broker that leads partitions. Timeouts and unreachable networks are
 /// ignored, because clients may still reach that broker.
 pub fn note_hang_up(peers: &Peers, other: i32, error: io::ErrorKind) {
-    if says_gone(error) && peers.node.view().image.is_led_by(other) {
+    if indicates_dead_process(error) && peers.node.view().image.is_led_by(other) {
         peers.replication.health.lock().on_hang_up(other, Instant::now());
     }
 }
 
-fn says_gone(error: io::ErrorKind) -> bool {
+fn indicates_dead_process(error: io::ErrorKind) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof};
     matches!(error, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset | UnexpectedEof)
 }
@@ -127,10 +128,10 @@ mod tests {
     use crate::testing;
 
     #[test]
-    fn silence_says_nothing() {
+    fn timeouts_do_not_indicate_a_dead_process() {
         use io::ErrorKind::{ConnectionRefused, HostUnreachable, NotFound, TimedOut, UnexpectedEof};
-        assert!([ConnectionRefused, UnexpectedEof].map(says_gone).iter().all(|gone| *gone));
-        assert!([TimedOut, HostUnreachable, NotFound].map(says_gone).iter().all(|gone| !gone));
+        assert!([ConnectionRefused, UnexpectedEof].map(indicates_dead_process).iter().all(|gone| *gone));
+        assert!([TimedOut, HostUnreachable, NotFound].map(indicates_dead_process).iter().all(|gone| !gone));
     }
 
     /// Returns whether a follower with this port and no session is considered dead.
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_is_taken_for_dead_where_its_port_refuses_and_not_where_it_listens() {
+    async fn follower_is_dead_only_if_its_port_refuses() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let port = socket.local_addr().unwrap().port();
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_question_is_answered_as_soon_as_another_broker_leads_or_when_it_has_waited_long_enough() {
+    async fn request_waits_for_new_leader_or_timeout() {
         let (health, leads) = (Mutex::new(Health::default()), &Cell::new(true));
         let (changes, _) = watch::channel(0);
         let begun = Instant::now();
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_question_that_comes_with_the_news_of_a_death_waits_as_well() {
+    async fn request_concurrent_with_disconnect_also_waits() {
         let health = Arc::new(Mutex::new(Health::default()));
         let (changes, _) = watch::channel(0);
         let (begun, news) = (Instant::now(), health.clone());

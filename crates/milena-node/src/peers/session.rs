@@ -27,21 +27,21 @@ use super::{
     slot::Slot,
     throttled::HeldBack,
     wire,
-    wire::{Ask, Hello, MAX_SLOTS, Welcome, WireError},
+    wire::{Hello, MAX_SLOTS, PartitionRequest, Welcome, WireError},
 };
 use crate::write::write_frame;
 
 /// Interval between heartbeats on an idle session.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum delay for batching high watermark updates with records and each other. It is short because
 /// consumers also read from followers.
-const WATERMARKS: Duration = Duration::from_millis(5);
+const WATERMARK_DELAY: Duration = Duration::from_millis(5);
 /// Time for which a stopping broker keeps serving its followers.
-const LAST_RECORDS: Duration = Duration::from_millis(300);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(300);
 /// Maximum size of a follower's frame, in bytes.
-const MAX_ASKS: usize = 1024 * 1024;
+const MAX_REQUEST_FRAME_BYTES: usize = 1024 * 1024;
 /// Frame size above which the read buffer is freed, in bytes.
-const USUAL_ASKS: usize = 64 * 1024;
+const MAX_KEPT_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The replication session of one follower.
 pub struct Session {
@@ -91,13 +91,13 @@ pub async fn serve(
     });
     peers.replication.add_session(hello.follower.broker, &session);
     let ended = tokio::select! {
-        ended = session.read_asks(&peers, &connection) => {
+        ended = session.read_requests(&peers, &connection) => {
             if !ended.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
-                peers.replication.health.lock().on_goodbye(hello.follower.broker);
+                peers.replication.health.lock().on_session_closed(hello.follower.broker);
             }
             ended
         }
-        ended = session.send_answers(&peers, &connection) => ended,
+        ended = session.send_responses(&peers, &connection) => ended,
         () = session.close.notified() => return Ok(()),
         () = stopped(&mut stop) => return Ok(()),
     };
@@ -114,7 +114,7 @@ pub async fn serve(
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A dropped sender also means shutdown.
     let _ = stop.wait_for(|stop| *stop).await;
-    sleep(LAST_RECORDS).await;
+    sleep(SHUTDOWN_GRACE).await;
 }
 
 pub(super) fn invalid(error: WireError) -> io::Error {
@@ -127,52 +127,57 @@ impl Session {
         self.close.notify_one();
     }
 
-    async fn read_asks(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
-        let mut frames = Frames::new(MAX_ASKS);
+    async fn read_requests(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
+        let mut frames = Frames::new(MAX_REQUEST_FRAME_BYTES);
         loop {
             let frame = frames.next(connection).await?;
             let length = frame.len();
             peers.replication.health.lock().on_heard(self.follower.broker);
             let mut replaced = 0;
-            for (number, ask) in wire::decode_asks(frame, self.follower).map_err(invalid)? {
-                replaced += usize::from(self.apply_ask(peers, number, ask)?);
+            for (number, ask) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
+                replaced += usize::from(self.apply_request(peers, number, ask)?);
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
                 info!(follower, partitions = replaced, "follower reported a newer leader; stepping down");
                 peers.node.announce_change();
             }
-            if length > USUAL_ASKS {
-                frames.let_go();
+            if length > MAX_KEPT_BUFFER_BYTES {
+                frames.release_buffer();
             }
         }
     }
 
     /// Applies one partition request. Returns whether it made this broker step down.
-    fn apply_ask(&self, peers: &Peers, number: u32, ask: Ask) -> io::Result<bool> {
+    fn apply_request(&self, peers: &Peers, number: u32, ask: PartitionRequest) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         let (topic, index, fetch, log_start) = match ask {
-            Ask::Fetch { topic, partition, fetch, log_start } => (topic, partition, fetch, log_start),
-            Ask::CannotAppend => {
+            PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
+                (topic, partition, fetch, log_start)
+            }
+            PartitionRequest::CannotAppend => {
                 slots.by_number.get(&number).into_iter().for_each(|slot| slot.note_stuck(peers));
                 return Ok(false);
             }
-            Ask::CopiesAnew => {
-                slots.by_number.get_mut(&number).into_iter().for_each(Slot::note_copies_anew);
+            PartitionRequest::FullCopy => {
+                slots.by_number.get_mut(&number).into_iter().for_each(Slot::mark_full_copy);
                 return Ok(false);
             }
-            Ask::Leave => {
+            PartitionRequest::Leave => {
                 slots.by_number.remove(&number);
                 return Ok(false);
             }
-            Ask::Replaced(successor) => {
+            PartitionRequest::Replaced(successor) => {
                 let partition = slots.by_number.remove(&number).and_then(|slot| slot.partition);
                 return Ok(partition.is_some_and(|partition| partition.step_down_for(successor)));
             }
         };
         if slots.by_number.len() >= MAX_SLOTS {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "too many partitions in one replication session"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "too many partitions in one replication session",
+            ));
         }
         let new = || {
             let news = FollowerSlot::new(number, self.follower.broker, self.signal.clone());
@@ -185,7 +190,7 @@ impl Session {
         slot.note_fetch(&fetch);
         slot.news.begins_at(log_start);
         if fetch.offset == log_start {
-            slot.note_copies_anew();
+            slot.mark_full_copy();
         }
         slot.evaluate_fetch(peers);
         if slot.partition.is_none() {
@@ -194,7 +199,7 @@ impl Session {
         Ok(false)
     }
 
-    async fn send_answers(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
+    async fn send_responses(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
         let mut views = peers.node.view_changes();
         let mut backlog = VecDeque::new();
         let mut held = HeldBack::default();
@@ -209,7 +214,7 @@ impl Session {
             if backlog.is_empty() {
                 if !waits && !self.signal.is_quiet() {
                     (waits, gone) = (true, false);
-                    soon.as_mut().reset(Instant::now() + WATERMARKS);
+                    soon.as_mut().reset(Instant::now() + WATERMARK_DELAY);
                 }
                 tokio::select! {
                     () = sleep(pause.unwrap_or_default()), if pause.is_some() => continue,
@@ -223,7 +228,7 @@ impl Session {
                         }
                     }
                     _ = views.changed() => self.find_partitions(peers),
-                    () = sleep(SIGN_OF_LIFE) => alive = true,
+                    () = sleep(HEARTBEAT_INTERVAL) => alive = true,
                 }
             }
             if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, alive)? {
@@ -283,7 +288,7 @@ impl Session {
         if all.is_empty() && !alive {
             return Ok(None);
         }
-        wire::encode_answers(all).map(Some).map_err(io::Error::other)
+        wire::encode_responses(all).map(Some).map_err(io::Error::other)
     }
 }
 
@@ -318,21 +323,22 @@ mod tests {
                 offset,
                 last_epoch: if offset > 1 { 6 } else { 2 },
             };
-            let ask = Ask::Fetch { topic: self.partition.topic_id, partition: 0, fetch, log_start: 0 };
-            let mut asks = wire::Asks::default();
+            let ask =
+                PartitionRequest::Fetch { topic: self.partition.topic_id, partition: 0, fetch, log_start: 0 };
+            let mut asks = wire::RequestFrame::default();
             asks.push(0, &ask);
             frame::write(&self.connection, &[asks.take_frame().freeze()]).await.unwrap();
         }
 
         /// Reads frames until the high watermark is `offset`.
         async fn hears_of(&mut self, offset: i64) {
-            let tells = |told: wire::PartitionAnswer<Bytes>| match told.answer {
+            let tells = |told: wire::PartitionResponse<Bytes>| match told.answer {
                 LeaderResponse::Records { high_watermark, .. } => high_watermark == offset,
                 _ => false,
             };
             loop {
                 let frame = self.frames.next(&self.connection).await.unwrap();
-                if wire::decode_answers(frame).unwrap().into_iter().any(tells) {
+                if wire::decode_responses(frame).unwrap().into_iter().any(tells) {
                     return;
                 }
             }
@@ -341,7 +347,7 @@ mod tests {
 
     /// Consumers also read from followers, so the high watermark must not wait for the next heartbeat.
     #[tokio::test(start_paused = true)]
-    async fn what_is_committed_is_told_soon_without_more_records() {
+    async fn high_watermark_is_sent_promptly_without_new_records() {
         let folder = tempfile::tempdir().unwrap();
         let (peers, partition) = (testing::peers(folder.path()), Arc::new(leads(4)));
         let state =
@@ -361,6 +367,6 @@ mod tests {
         follower.has(2).await;
         let begun = Instant::now();
         follower.hears_of(2).await;
-        assert!(begun.elapsed() < SIGN_OF_LIFE, "{:?}", begun.elapsed());
+        assert!(begun.elapsed() < HEARTBEAT_INTERVAL, "{:?}", begun.elapsed());
     }
 }

@@ -13,15 +13,15 @@ use uuid::Uuid;
 use super::{
     Peers,
     throttled::{Growth, Throttled},
-    wire::PartitionAnswer,
+    wire::PartitionResponse,
 };
 
 /// Maximum number of in-flight responses per partition, so that the next one travels while the follower
 /// writes.
-const ON_THEIR_WAY: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 /// Minimum bytes for a pipelined response. Less data waits until the follower confirms the responses in
 /// flight.
-const AHEAD: usize = 256 * 1024;
+const MIN_PIPELINED_BYTES: usize = 256 * 1024;
 
 /// One partition that is followed.
 pub(super) struct Slot {
@@ -48,9 +48,9 @@ enum State {
     /// The follower's position is valid, and records are sent as they arrive.
     Ready,
     /// This response must be sent.
-    Say(LeaderResponse),
+    Respond(LeaderResponse),
     /// Waiting for the follower's next fetch.
-    Told,
+    AwaitingFetch,
 }
 
 impl Slot {
@@ -101,7 +101,7 @@ impl Slot {
     }
 
     /// Records that the follower is copying the whole log.
-    pub(super) fn note_copies_anew(&mut self) {
+    pub(super) fn mark_full_copy(&mut self) {
         self.copies_anew = true;
     }
 
@@ -161,7 +161,7 @@ impl Slot {
             }
             answer => {
                 self.sent.clear();
-                self.state = State::Say(answer);
+                self.state = State::Respond(answer);
                 self.news.urgent();
             }
         }
@@ -173,14 +173,15 @@ impl Slot {
         peers: &Peers,
         number: u32,
         max_bytes: usize,
-    ) -> Option<PartitionAnswer<Records>> {
+    ) -> Option<PartitionResponse<Records>> {
         self.news.taken();
         let (leader_epoch, offset) = (self.fetch.leader_epoch, self.next_offset());
-        let told = |answer, records| PartitionAnswer { slot: number, leader_epoch, offset, answer, records };
+        let told =
+            |answer, records| PartitionResponse { slot: number, leader_epoch, offset, answer, records };
         match self.state {
-            State::Told => return None,
-            State::Say(answer) => {
-                self.state = State::Told;
+            State::AwaitingFetch => return None,
+            State::Respond(answer) => {
+                self.state = State::AwaitingFetch;
                 return Some(told(answer, Records::NONE));
             }
             State::Parked => {
@@ -201,7 +202,7 @@ impl Slot {
             // Do not pipeline compacted logs: after a gap, the follower's fetch offset differs from the next
             // existing offset.
             false if partition.config().log.cleanup_compact => usize::MAX,
-            false => AHEAD.min(max_bytes),
+            false => MIN_PIPELINED_BYTES.min(max_bytes),
         };
         let found = match partition.read_for_follower(offset, max_bytes, at_least) {
             Ok(found) => found,
@@ -228,8 +229,8 @@ impl Slot {
         self.told = (high_watermark, log_start);
         let records = found.map_or(Records::NONE, |(records, next_offset)| {
             self.sent.push_back(next_offset);
-            if self.sent.len() >= ON_THEIR_WAY {
-                self.state = State::Told;
+            if self.sent.len() >= MAX_IN_FLIGHT {
+                self.state = State::AwaitingFetch;
             } else if next_offset < partition.reader().log_end_offset() {
                 self.news.urgent();
             }
@@ -261,7 +262,7 @@ mod tests {
             let fetch = FollowerFetch { replica, leader_epoch: 6, offset: 0, last_epoch: -1 };
             let news = Arc::new(FollowerSlot::new(0, 1, Arc::new(Signal::default())));
             let mut slot = Slot::new(partition.topic_id, 0, fetch, news);
-            slot.note_copies_anew();
+            slot.mark_full_copy();
             slot.evaluate_fetch(&peers);
             assert_eq!(slot.throttled_by().is_some(), is_throttled, "{follower}");
         }

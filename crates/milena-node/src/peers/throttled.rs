@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_much_goes_beside_the_rate_as_producers_write() {
+    fn newly_produced_bytes_bypass_the_throttle() {
         let mut growth = Growth::default();
         growth.look(5000);
         assert_eq!((growth.unsent(), growth.send(100, true)), (0, 100));

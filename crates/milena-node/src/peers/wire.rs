@@ -27,9 +27,9 @@ const VERSION: i16 = 1;
 /// Highest level of additions that this broker supports.
 const LEVEL: i16 = 2;
 /// First level at which followers report a new leader.
-const HEARS_OF_SUCCESSORS: i16 = 1;
+const SUCCESSOR_LEVEL: i16 = 1;
 /// First level at which followers report that they are copying the whole log.
-const HEARS_OF_COPIES: i16 = 2;
+const FULL_COPY_LEVEL: i16 = 2;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
 
@@ -37,14 +37,14 @@ const FETCH: u8 = 1;
 const LEAVE: u8 = 2;
 const CANNOT: u8 = 3;
 const REPLACED: u8 = 4;
-const COPIES_ANEW: u8 = 5;
+const FULL_COPY: u8 = 5;
 
 const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
 const STARTS_LATER: u8 = 2;
 const RECORDS: u8 = 3;
 /// Maximum size of a partition response without its records, in bytes.
-const ANSWER: usize = 37;
+const MAX_RESPONSE_HEADER_BYTES: usize = 37;
 
 /// Why a frame cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +54,7 @@ pub enum WireError {
     Short,
     /// A field has an invalid value.
     #[error("invalid value {0} in a replication frame")]
-    Strange(i64),
+    InvalidValue(i64),
 }
 
 impl From<TryGetError> for WireError {
@@ -95,7 +95,7 @@ impl Hello {
         for expected in [KEY, VERSION] {
             let got = frame.try_get_i16()?;
             if got != expected {
-                return Err(WireError::Strange(got.into()));
+                return Err(WireError::InvalidValue(got.into()));
             }
         }
         let broker = frame.try_get_i32()?;
@@ -118,14 +118,14 @@ impl Welcome {
         Welcome { leader, level: LEVEL }
     }
 
-    /// Returns whether the leader supports [`Ask::Replaced`].
-    pub fn hears_of_successors(&self) -> bool {
-        self.level >= HEARS_OF_SUCCESSORS
+    /// Returns whether the leader supports [`PartitionRequest::Replaced`].
+    pub fn supports_successors(&self) -> bool {
+        self.level >= SUCCESSOR_LEVEL
     }
 
-    /// Returns whether the leader supports [`Ask::CopiesAnew`].
-    pub fn hears_of_copies(&self) -> bool {
-        self.level >= HEARS_OF_COPIES
+    /// Returns whether the leader supports [`PartitionRequest::FullCopy`].
+    pub fn supports_full_copies(&self) -> bool {
+        self.level >= FULL_COPY_LEVEL
     }
 
     /// Encodes the message without its length prefix.
@@ -141,14 +141,14 @@ impl Welcome {
     pub fn decode(mut frame: Bytes) -> Result<Welcome, WireError> {
         match frame.try_get_i16()? {
             VERSION => Ok(Welcome { leader: frame.try_get_i32()?, level: frame.try_get_i16().unwrap_or(0) }),
-            other => Err(WireError::Strange(other.into())),
+            other => Err(WireError::InvalidValue(other.into())),
         }
     }
 }
 
 /// A follower's request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum PartitionRequest {
     /// Send records from this position.
     Fetch {
         /// Topic ID.
@@ -167,17 +167,17 @@ pub enum Ask {
     /// Stop sending this partition, because another broker leads it.
     Replaced(Successor),
     /// Throttle this partition, because the follower's log started empty and has not been in sync since.
-    CopiesAnew,
+    FullCopy,
 }
 
 /// Builds a frame of partition requests.
 #[derive(Debug, Default)]
-pub struct Asks {
+pub struct RequestFrame {
     bytes: BytesMut,
     count: u32,
 }
 
-impl Asks {
+impl RequestFrame {
     /// Returns whether the frame has no requests.
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -189,22 +189,22 @@ impl Asks {
     }
 
     /// Adds the request for the partition in `slot`.
-    pub fn push(&mut self, slot: u32, ask: &Ask) {
+    pub fn push(&mut self, slot: u32, ask: &PartitionRequest) {
         if self.count == 0 {
             self.bytes.put_u32(0);
         }
         self.count += 1;
         self.bytes.put_u32(slot);
         match ask {
-            Ask::Leave => self.bytes.put_u8(LEAVE),
-            Ask::CannotAppend => self.bytes.put_u8(CANNOT),
-            Ask::CopiesAnew => self.bytes.put_u8(COPIES_ANEW),
-            Ask::Replaced(Successor { leader, epoch }) => {
+            PartitionRequest::Leave => self.bytes.put_u8(LEAVE),
+            PartitionRequest::CannotAppend => self.bytes.put_u8(CANNOT),
+            PartitionRequest::FullCopy => self.bytes.put_u8(FULL_COPY),
+            PartitionRequest::Replaced(Successor { leader, epoch }) => {
                 self.bytes.put_u8(REPLACED);
                 self.bytes.put_i32(*leader);
                 self.bytes.put_i32(*epoch);
             }
-            Ask::Fetch { topic, partition, fetch, log_start } => {
+            PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
                 self.bytes.put_u8(FETCH);
                 self.bytes.put_slice(topic.as_bytes());
                 self.bytes.put_i32(*partition);
@@ -228,23 +228,24 @@ impl Asks {
 }
 
 /// Encodes a follower's heartbeat, which is a frame without requests.
-pub fn encode_sign_of_life() -> BytesMut {
+pub fn encode_heartbeat() -> BytesMut {
     BytesMut::from(&0u32.to_be_bytes()[..])
 }
 
 /// Decodes the partition requests of the follower `replica`.
-pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>, WireError> {
+pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
     let count = frame.try_get_u32()?;
     let mut asks = Vec::new();
     for _ in 0..count {
         let slot = frame.try_get_u32()?;
         let ask = match frame.try_get_u8()? {
-            LEAVE => Ask::Leave,
-            CANNOT => Ask::CannotAppend,
-            COPIES_ANEW => Ask::CopiesAnew,
-            REPLACED => {
-                Ask::Replaced(Successor { leader: frame.try_get_i32()?, epoch: frame.try_get_i32()? })
-            }
+            LEAVE => PartitionRequest::Leave,
+            CANNOT => PartitionRequest::CannotAppend,
+            FULL_COPY => PartitionRequest::FullCopy,
+            REPLACED => PartitionRequest::Replaced(Successor {
+                leader: frame.try_get_i32()?,
+                epoch: frame.try_get_i32()?,
+            }),
             FETCH => {
                 let topic = Uuid::from_u128(frame.try_get_u128()?);
                 let partition = frame.try_get_i32()?;
@@ -253,12 +254,12 @@ pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>,
                 let last_epoch = frame.try_get_i32()?;
                 let log_start = frame.try_get_i64()?;
                 if offset < 0 {
-                    return Err(WireError::Strange(offset));
+                    return Err(WireError::InvalidValue(offset));
                 }
                 let fetch = FollowerFetch { replica, leader_epoch, offset, last_epoch };
-                Ask::Fetch { topic, partition, fetch, log_start }
+                PartitionRequest::Fetch { topic, partition, fetch, log_start }
             }
-            other => return Err(WireError::Strange(other.into())),
+            other => return Err(WireError::InvalidValue(other.into())),
         };
         asks.push((slot, ask));
     }
@@ -267,7 +268,7 @@ pub fn decode_asks(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Ask)>,
 
 /// A leader's response for one partition. `R` holds or locates the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionAnswer<R> {
+pub struct PartitionResponse<R> {
     /// The partition's slot on this connection.
     pub slot: u32,
     /// Leader epoch of the fetch that this response belongs to.
@@ -280,10 +281,10 @@ pub struct PartitionAnswer<R> {
     pub records: R,
 }
 
-impl PartitionAnswer<Records> {
+impl PartitionResponse<Records> {
     /// Returns the approximate encoded size in bytes.
     pub fn encoded_len(&self) -> usize {
-        ANSWER + self.records.len()
+        MAX_RESPONSE_HEADER_BYTES + self.records.len()
     }
 }
 
@@ -291,7 +292,7 @@ impl PartitionAnswer<Records> {
 ///
 /// # Errors
 /// The responses are too large for a frame.
-pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFrame, EncodeError> {
+pub fn encode_responses(all: Vec<PartitionResponse<Records>>) -> Result<ResponseFrame, EncodeError> {
     let mut frame = FrameWriter::default();
     frame.tail().put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));
     for told in all {
@@ -326,7 +327,7 @@ pub fn encode_answers(all: Vec<PartitionAnswer<Records>>) -> Result<ResponseFram
 }
 
 /// Decodes a response frame.
-pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, WireError> {
+pub fn decode_responses(mut frame: Bytes) -> Result<Vec<PartitionResponse<Bytes>>, WireError> {
     let count = frame.try_get_u32()?;
     let mut all = Vec::new();
     for _ in 0..count {
@@ -352,9 +353,9 @@ pub fn decode_answers(mut frame: Bytes) -> Result<Vec<PartitionAnswer<Bytes>>, W
                 records = frame.split_to(len);
                 LeaderResponse::Records { high_watermark, log_start }
             }
-            other => return Err(WireError::Strange(other.into())),
+            other => return Err(WireError::InvalidValue(other.into())),
         };
-        all.push(PartitionAnswer { slot, leader_epoch, offset, answer, records });
+        all.push(PartitionResponse { slot, leader_epoch, offset, answer, records });
     }
     Ok(all)
 }
@@ -366,13 +367,13 @@ mod tests {
     use super::*;
 
     /// The frame as a follower gets it, without its length.
-    fn encoded(all: &[PartitionAnswer<Bytes>]) -> Bytes {
+    fn encoded(all: &[PartitionResponse<Bytes>]) -> Bytes {
         let placed =
-            all.iter().cloned().map(|PartitionAnswer { slot, leader_epoch, offset, answer, records }| {
+            all.iter().cloned().map(|PartitionResponse { slot, leader_epoch, offset, answer, records }| {
                 let records = Records::Memory(records);
-                PartitionAnswer { slot, leader_epoch, offset, answer, records }
+                PartitionResponse { slot, leader_epoch, offset, answer, records }
             });
-        let mut frame = encode_answers(placed.collect()).unwrap();
+        let mut frame = encode_responses(placed.collect()).unwrap();
         let mut bytes = BytesMut::new();
         while let Some(piece) = frame.pop_piece() {
             let FramePiece::Memory(piece) = piece else { panic!("all is in memory") };
@@ -388,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn messages_round_trip() {
         let hello = Hello { follower: member(), leader: 7 };
         assert!(is_exchange(&hello.encode()));
         assert_eq!(Hello::decode(hello.encode().freeze()), Ok(hello));
@@ -396,16 +397,16 @@ mod tests {
 
         let fetch = FollowerFetch { replica: member(), leader_epoch: 4, offset: 9, last_epoch: -1 };
         let asked = [
-            (1, Ask::Fetch { topic: Uuid::from_u128(5), partition: 6, fetch, log_start: 3 }),
-            (2, Ask::Leave),
-            (3, Ask::CannotAppend),
-            (4, Ask::Replaced(Successor { leader: 8, epoch: 5 })),
+            (1, PartitionRequest::Fetch { topic: Uuid::from_u128(5), partition: 6, fetch, log_start: 3 }),
+            (2, PartitionRequest::Leave),
+            (3, PartitionRequest::CannotAppend),
+            (4, PartitionRequest::Replaced(Successor { leader: 8, epoch: 5 })),
         ];
-        let mut asks = Asks::default();
+        let mut asks = RequestFrame::default();
         asked.iter().for_each(|(slot, ask)| asks.push(*slot, ask));
-        assert_eq!(decode_asks(asks.take_frame().freeze(), member()).unwrap(), asked);
+        assert_eq!(decode_requests(asks.take_frame().freeze(), member()).unwrap(), asked);
         assert!(asks.is_empty());
-        assert_eq!(decode_asks(encode_sign_of_life().freeze(), member()).unwrap(), []);
+        assert_eq!(decode_requests(encode_heartbeat().freeze(), member()).unwrap(), []);
 
         let answers = [
             (LeaderResponse::Refused(Refusal::NotLeader), ""),
@@ -414,33 +415,33 @@ mod tests {
             (LeaderResponse::StartsLater { log_start: 2 }, ""),
             (LeaderResponse::Records { high_watermark: 9, log_start: 1 }, ""),
         ];
-        let told = answers.map(|(answer, records)| PartitionAnswer {
+        let told = answers.map(|(answer, records)| PartitionResponse {
             slot: 1,
             leader_epoch: 4,
             offset: 9,
             answer,
             records: Bytes::from_static(records.as_bytes()),
         });
-        assert_eq!(decode_answers(encoded(&told)).unwrap(), told);
-        assert_eq!(decode_answers(encoded(&[])).unwrap(), []);
-        let large = PartitionAnswer { records: Bytes::from(vec![7; 100_000]), ..told[2].clone() };
+        assert_eq!(decode_responses(encoded(&told)).unwrap(), told);
+        assert_eq!(decode_responses(encoded(&[])).unwrap(), []);
+        let large = PartitionResponse { records: Bytes::from(vec![7; 100_000]), ..told[2].clone() };
         let all = [told[2].clone(), large, told[0].clone()];
-        assert_eq!(decode_answers(encoded(&all)).unwrap(), all);
+        assert_eq!(decode_responses(encoded(&all)).unwrap(), all);
     }
 
     /// Brokers of different levels replicate from each other during a rolling upgrade.
     #[test]
-    fn a_broker_of_the_first_level_is_told_nothing_new() {
+    fn level_zero_leader_supports_no_additions() {
         let welcome = Welcome::new(7).encode().freeze();
-        assert!(Welcome::new(7).hears_of_successors());
+        assert!(Welcome::new(7).supports_successors());
         let older = Welcome::decode(welcome.slice(..6)).unwrap();
-        assert_eq!((older.leader, older.hears_of_successors()), (7, false));
+        assert_eq!((older.leader, older.supports_successors()), (7, false));
     }
 
     #[test]
-    fn every_cut_is_noticed_and_a_count_reserves_nothing() {
+    fn truncated_frames_and_huge_counts_are_rejected() {
         let answer = LeaderResponse::Records { high_watermark: 8, log_start: 1 };
-        let whole = encoded(&[PartitionAnswer {
+        let whole = encoded(&[PartitionResponse {
             slot: 1,
             leader_epoch: 4,
             offset: 9,
@@ -448,10 +449,10 @@ mod tests {
             records: "abc".into(),
         }]);
         for end in 0..whole.len() {
-            assert_eq!(decode_answers(whole.slice(..end)), Err(WireError::Short), "{end}");
+            assert_eq!(decode_responses(whole.slice(..end)), Err(WireError::Short), "{end}");
         }
         let huge = Bytes::from_static(&[0xff; 4]);
-        assert_eq!(decode_answers(huge.clone()), Err(WireError::Short));
-        assert_eq!(decode_asks(huge, member()), Err(WireError::Short));
+        assert_eq!(decode_responses(huge.clone()), Err(WireError::Short));
+        assert_eq!(decode_requests(huge, member()), Err(WireError::Short));
     }
 }

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn records_add_up() {
+    fn records_are_replayed_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let first = log(0, &[topic("sample", ID), partition(0), partition(1), config("retention.ms", "5")]);
         let second = log(4, &[new_leader(), new_leader(), topic("gone", [8; 16])]);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_stands_for_what_is_before_it() {
+    fn snapshot_replaces_earlier_records() {
         let dir = tempfile::tempdir().unwrap();
         let snapshot = log(0, &[topic("sample", ID), partition(0)]);
         put(dir.path(), "00000000000000000100-0000000002.checkpoint", &snapshot);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_a_missing_beginning_are_told() {
+    fn corruption_and_missing_start_are_reported() {
         let dir = tempfile::tempdir().unwrap();
         put(dir.path(), "00000000000000000007.log", &log(7, &[topic("sample", ID)]));
         assert!(read(dir.path()).unwrap_err().contains("no snapshot"));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_named_begins_an_epoch() {
+    fn leader_field_starts_a_new_epoch() {
         let topic = id("cbb8632300254b2e8c5c4f317c8b83fc");
         let of =
             |replicas, new_leader| MetadataRecord::PartitionChange { topic, index: 0, replicas, new_leader };
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_topics_alone_count() {
+    fn only_topic_configs_are_decoded() {
         let (topic, name) = ("orders".to_owned(), "segment.bytes".to_owned());
         let value = Some("1048576".to_owned());
         assert_eq!(decode(&hex(SEGMENT_BYTES)), Ok(MetadataRecord::Config { topic, name, value }));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_is_an_error_and_never_a_panic() {
+    fn truncated_record_is_an_error() {
         for whole in [ORDERS, SEGMENT_BYTES, STOPPED, REMOVED].map(hex) {
             for end in 0..whole.len() - 1 {
                 assert!(decode(&whole[..end]).is_err(), "{end} bytes of {whole:02x?}");

@@ -242,7 +242,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_much(text in "[-a-z0-9_+.:&*<'\"{}\\[\\],ä \n]*") {
+        fn arbitrary_text_does_not_panic(text in "[-a-z0-9_+.:&*<'\"{}\\[\\],ä \n]*") {
             let _ = read(&text);
         }
     }

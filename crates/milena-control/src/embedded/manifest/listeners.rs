@@ -26,7 +26,10 @@ pub fn check(listeners: &[Listener]) -> Result<(), String> {
                 return Err(format!("there are two listeners named {name}"));
             }
             if other.port == *port {
-                return Err(format!("port {port} is used by both {} and {name}; each listener needs its own port", other.name));
+                return Err(format!(
+                    "port {port} is used by both {} and {name}; each listener needs its own port",
+                    other.name
+                ));
             }
         }
         let has_certificate = listener

@@ -38,7 +38,7 @@ fn several_documents_in_a_file() {
 
 /// Files as people write them for kubectl.
 #[test]
-fn what_kubectl_takes_is_taken() {
+fn accepts_what_kubectl_accepts() {
     let topics = |text: &str| -> Vec<KafkaTopic> {
         let manifests =
             parse(Path::new("topics.yaml"), text).unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -149,7 +149,7 @@ spec:
 
 /// Ignoring a misspelled `hosts` would widen an ACL from one host to all.
 #[test]
-fn a_field_that_does_not_exist_is_found_wherever_it_is() {
+fn unknown_fields_are_rejected_at_any_depth() {
     let unknown = |from: &str, to: &str| error(&USER.replace(from, to));
     assert!(matches!(parse(Path::new("user.yaml"), USER).unwrap().as_slice(), [Manifest::User(_)]));
     let wrong = unknown("host: 10", "hosts: 10");
@@ -172,7 +172,7 @@ fn a_field_that_does_not_exist_is_found_wherever_it_is() {
 }
 
 #[test]
-fn files_that_the_first_release_took_are_taken() {
+fn first_release_files_remain_valid() {
     let file = CLUSTER.replace("size: ", "deleteClaim: true, size: ") + "  pod: {lables: {team: shop}}\n";
     assert!(file.contains("deleteClaim"));
     assert!(matches!(parse(Path::new("cluster.yaml"), &file).unwrap().as_slice(), [Manifest::Cluster(_)]));
@@ -220,7 +220,7 @@ fn a_list_is_its_items() {
 }
 
 #[test]
-fn a_file_may_be_saved_by_a_shell_of_windows() {
+fn utf16_manifest_is_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("topic.yaml");
     let text: Vec<u8> = format!("\u{feff}{TOPIC}").encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -229,7 +229,7 @@ fn a_file_may_be_saved_by_a_shell_of_windows() {
 }
 
 #[test]
-fn what_people_do_not_see_is_named() {
+fn invisible_mistakes_are_explained() {
     let wrong = error(&TOPIC.replace("kind: ", "kind:\u{a0}"));
     assert!(wrong.starts_with("topic.yaml:2: there is a no-break space"), "{wrong}");
     let wrong = error(&TOPIC.replace("  cluster", "\tcluster"));
@@ -239,7 +239,7 @@ fn what_people_do_not_see_is_named() {
 }
 
 #[test]
-fn what_is_no_yaml_is_said_with_its_line() {
+fn invalid_yaml_is_reported_with_its_line() {
     let wrong = error(&format!("{TOPIC}---\nkind: [unclosed\n"));
     assert!(wrong.starts_with("topic.yaml:") && !wrong.starts_with("topic.yaml:1:"), "{wrong}");
     let wrong = error(&TOPIC.replace("partitions: 3", "partitions: many"));

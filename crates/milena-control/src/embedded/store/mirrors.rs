@@ -68,7 +68,7 @@ impl Store {
             let mirror = StoredMirror { object: Arc::new(object), applied: applied.clone(), written: None };
             self.mirrors.all.insert(applied.name.clone(), mirror);
         }
-        self.show_mirrors();
+        self.publish_mirrors();
         Ok(())
     }
 
@@ -85,14 +85,15 @@ impl Store {
         client: ClientProperties,
     ) -> Result<Option<&'static str>, FileError> {
         let name = given.metadata.name.clone().unwrap_or_default();
-        let (serving, without_source) = wish_of(given);
+        let (serving, without_source) = desired_serving(given);
         let applied = Applied { name: name.clone(), client, serving, without_source };
         let known = self.mirrors.all.get(&name);
         let is_as_before = |known: &&StoredMirror| {
             (known.applied.serving, known.applied.without_source) == (serving, without_source)
         };
-        let wish =
-            known.filter(is_as_before).map_or((serving, without_source), |known| wish_of(&known.object));
+        let wish = known
+            .filter(is_as_before)
+            .map_or((serving, without_source), |known| desired_serving(&known.object));
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
         let spec = KafkaMirrorSpec { cluster, serving: wish.0, ..given.spec.clone() };
         let mut object =
@@ -114,7 +115,7 @@ impl Store {
         self.files.put_secret(OBJECTS, &name, &object)?;
         self.files.put_secret(APPLIED, &name, &applied)?;
         self.mirrors.all.insert(name, StoredMirror { object: Arc::new(object), applied, written: None });
-        self.show_mirrors();
+        self.publish_mirrors();
         Ok(Some(done))
     }
 
@@ -155,16 +156,16 @@ impl Store {
             self.files.put_secret(RECORDS, ALL, &step.records)?;
             *records = step.records;
         }
-        self.show_mirrors();
+        self.publish_mirrors();
         self.controller.permit_switches(step.switches);
-        step.notes.iter().for_each(tell);
+        step.notes.iter().for_each(log_note);
         for (name, status) in step.statuses {
-            self.show_status(&name, status, step.is_hurried);
+            self.update_status(&name, status, step.is_hurried);
         }
         Ok(step.next_look)
     }
 
-    fn show_status(&mut self, name: &str, status: KafkaMirrorStatus, is_hurried: bool) {
+    fn update_status(&mut self, name: &str, status: KafkaMirrorStatus, is_hurried: bool) {
         let Some(mirror) = self.mirrors.all.get_mut(name) else { return };
         let written = mirror.written.as_ref();
         let age = written.map_or(Duration::MAX, |(_, at)| at.elapsed());
@@ -178,14 +179,14 @@ impl Store {
         }
     }
 
-    fn show_mirrors(&mut self) {
+    fn publish_mirrors(&mut self) {
         self.assembler.set_mirrors(plans_of(&self.mirrors.records));
         self.controller.apply_mirrors(&self.mirrors.records, self.mirrors.all.keys().map(String::as_str));
     }
 }
 
 /// Returns which cluster should serve, and whether the cutover may proceed without the source.
-fn wish_of(object: &KafkaMirror) -> (Serving, bool) {
+fn desired_serving(object: &KafkaMirror) -> (Serving, bool) {
     let note = object.metadata.annotations.as_ref().and_then(|all| all.get(names::CUT_WITHOUT_SOURCE));
     (object.spec.serving, note.is_some_and(|value| value == "true"))
 }
@@ -193,7 +194,7 @@ fn wish_of(object: &KafkaMirror) -> (Serving, bool) {
 /// Sets the spec and the cutover annotation. Both raise the generation, because an older status reflects
 /// neither.
 fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: bool) {
-    let is_new = spec != object.spec || without_source != wish_of(object).1;
+    let is_new = spec != object.spec || without_source != desired_serving(object).1;
     object.metadata.generation = object.metadata.generation.map(|generation| generation + i64::from(is_new));
     set_annotation(object, names::CUT_WITHOUT_SOURCE, without_source.then_some("true"));
     object.spec = spec;
@@ -217,7 +218,7 @@ fn new_mirror(name: &str, spec: KafkaMirrorSpec) -> KafkaMirror {
     object
 }
 
-fn tell(MirrorNote { mirror, warning, reason, message }: &MirrorNote) {
+fn log_note(MirrorNote { mirror, warning, reason, message }: &MirrorNote) {
     if *warning {
         warn!(mirror, reason, "{message}");
     } else {

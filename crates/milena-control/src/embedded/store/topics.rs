@@ -9,7 +9,7 @@ use milena_crds::{KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
 
 use super::{Store, TOPICS};
-use crate::{Mirrored, NewTopic, Refusal, check_spelling, embedded::files::FileError};
+use crate::{Mirrored, NewTopic, Refusal, check_case_collision, embedded::files::FileError};
 
 impl Store {
     /// Creates a topic with its partitions.
@@ -39,7 +39,7 @@ impl Store {
             let message = format!("Topic '{}' already exists.", topic.name);
             return Err(Refusal::new(ResponseError::TopicAlreadyExists, message));
         }
-        self.check_spelling(&topic.name, std::iter::empty())?;
+        self.check_case_collision(&topic.name, std::iter::empty())?;
         let object_name = names::object_name(&topic.name);
         let spec = KafkaTopicSpec {
             cluster: self.cluster.metadata.name.clone().unwrap_or_default(),
@@ -58,7 +58,7 @@ impl Store {
 
     /// Rejects a topic whose directories would collide on a case-insensitive file system with those of an
     /// existing topic or one in `comes`.
-    pub fn check_spelling<'a>(
+    pub fn check_case_collision<'a>(
         &'a self,
         name: &str,
         comes: impl Iterator<Item = &'a str>,
@@ -66,7 +66,7 @@ impl Store {
         if !self.files.ignores_case() {
             return Ok(());
         }
-        check_spelling(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
+        check_case_collision(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
     }
 
     /// Writes a new KafkaTopic with a uid and creation time.
@@ -79,7 +79,7 @@ impl Store {
     /// Writes a KafkaTopic.
     pub(super) fn put_topic(&mut self, object: KafkaTopic) -> Result<(), FileError> {
         self.files.put(TOPICS, &object.metadata.name.clone().unwrap_or_default(), &object)?;
-        self.show_topic(Arc::new(object));
+        self.publish_topic(Arc::new(object));
         Ok(())
     }
 
@@ -129,17 +129,17 @@ impl Store {
     /// Makes the deletion of the KafkaTopic with this uid permanent at the next [`Store::decide`].
     pub fn purge(&mut self, id: Uuid, uid: Uuid) {
         self.purged.0.insert(id, uid);
-        self.show_purged();
+        self.publish_purged();
     }
 
     /// Clears the permanent deletions once they are recorded.
     pub(super) fn forget_purged(&mut self) {
         if !std::mem::take(&mut self.purged.0).is_empty() {
-            self.show_purged();
+            self.publish_purged();
         }
     }
 
-    fn show_purged(&mut self) {
+    fn publish_purged(&mut self) {
         for (id, (_, broker)) in &self.brokers {
             let broker = Broker { deleted_for_good: self.purged.clone(), ..broker.clone() };
             self.controller.apply_broker(*id, Some(broker));
@@ -170,7 +170,7 @@ impl Store {
         Ok(removed)
     }
 
-    pub(super) fn show_topic(&mut self, object: Arc<KafkaTopic>) {
+    pub(super) fn publish_topic(&mut self, object: Arc<KafkaTopic>) {
         self.assembler.apply_topic(&object);
         self.controller.apply_topic(object.clone());
         self.topics.insert(object.metadata.name.clone().unwrap_or_default(), object);

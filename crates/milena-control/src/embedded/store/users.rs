@@ -8,7 +8,7 @@ use crate::{
     Refusal,
     embedded::files::FileError,
     mirrored::is_user_of_mirror,
-    quotas::{self, QuotaChanges, QuotaEntity, Whose},
+    quotas::{self, QuotaChanges, QuotaEntity, QuotaSubject},
     users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
 };
 
@@ -22,11 +22,11 @@ impl Store {
     /// Loads users, credentials and quotas.
     pub(super) fn load_users(&mut self) -> Result<(), FileError> {
         for user in self.files.load::<KafkaUser>(USERS)? {
-            self.show_user(user);
+            self.publish_user(user);
         }
         let credentials: Vec<UserCredentials> = self.files.load(CREDENTIALS)?.pop().unwrap_or_default();
         self.credentials = credentials.into_iter().map(|one| (one.user.clone(), one)).collect();
-        self.show_credentials();
+        self.publish_credentials();
         self.quotas = self.files.load(QUOTAS)?.pop().unwrap_or_default();
         Ok(())
     }
@@ -45,7 +45,7 @@ impl Store {
     pub fn put_user(&mut self, name: &str, spec: KafkaUserSpec) -> Result<(), FileError> {
         let object = KafkaUser::new(name, spec);
         self.files.put(USERS, name, &object)?;
-        self.show_user(object);
+        self.publish_user(object);
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl Store {
         Ok(())
     }
 
-    fn show_user(&mut self, object: KafkaUser) {
+    fn publish_user(&mut self, object: KafkaUser) {
         self.assembler.change_users(|users| users.apply(&object));
         self.users.insert(object.metadata.name.clone().unwrap_or_default(), object);
     }
@@ -76,7 +76,9 @@ impl Store {
             .cloned()
             .or_else(free)
             .ok_or_else(|| {
-                let message = format!("Cannot create a KafkaUser for user '{user}': all candidate object names are taken.");
+                let message = format!(
+                    "Cannot create a KafkaUser for user '{user}': all candidate object names are taken."
+                );
                 Refusal::new(kafka_protocol::ResponseError::PolicyViolation, message)
             })?;
         self.edit_user(&first, new_spec(&cluster, &first, user), edit)?;
@@ -102,7 +104,7 @@ impl Store {
     pub fn alter_quotas(&mut self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
         let mut shared = self.quotas.clone();
         match entity.user {
-            Some(Whose::Named(user)) => {
+            Some(QuotaSubject::Named(user)) => {
                 return self.alter_user(&user, &UserEdit::Quotas(entity.client, changes));
             }
             user => quotas::change_shared(&mut shared, user.is_some(), entity.client.as_ref(), &changes),
@@ -114,7 +116,7 @@ impl Store {
     pub fn put_quotas(&mut self, quotas: SharedQuotas) -> Result<(), FileError> {
         self.files.put(QUOTAS, ALL, &quotas)?;
         self.quotas = quotas;
-        self.show_cluster();
+        self.publish_cluster();
         Ok(())
     }
 
@@ -128,11 +130,11 @@ impl Store {
         let list: Vec<&UserCredentials> = all.values().collect();
         self.files.put_secret(CREDENTIALS, ALL, &list)?;
         self.credentials = all;
-        self.show_credentials();
+        self.publish_credentials();
         Ok(())
     }
 
-    fn show_credentials(&mut self) {
+    fn publish_credentials(&mut self) {
         let all = self.credentials.values().cloned();
         self.assembler.change_users(|users| users.set_credentials(all));
     }

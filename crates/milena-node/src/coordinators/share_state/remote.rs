@@ -18,7 +18,7 @@ use super::unavailable;
 use crate::peers::Peers;
 
 /// Time limit for a response.
-const ANSWER: Duration = Duration::from_secs(7);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Sends a request for one share partition to `broker`.
 pub async fn ask(
@@ -34,7 +34,7 @@ pub async fn ask(
         ($module:ident::$request:ident, $topic:ident, $version:literal, $partition:expr) => {{
             let topics = vec![$module::$topic { topic_id, partitions: vec![$partition] }];
             let request = $module::$request { group_id, topics };
-            let answer = peers.ask(broker, $version, &request, ANSWER).await;
+            let answer = peers.ask(broker, $version, &request, RESPONSE_TIMEOUT).await;
             let answer = answer.map_err(|why| unavailable(format!("broker {broker}: {why}")))?;
             let result = answer.results.into_iter().flat_map(|topic| topic.partitions).next();
             let result =

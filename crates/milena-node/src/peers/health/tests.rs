@@ -35,7 +35,7 @@ fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
 
 fn health(alive: &[i32], now: Instant) -> Health {
     let mut health = Health::default();
-    health.on_picture(&image(alive), now);
+    health.on_image(&image(alive), now);
     health
 }
 
@@ -54,88 +54,88 @@ fn listed(health: &Health, now: Instant) -> [bool; 3] {
 }
 
 #[test]
-fn a_broker_that_hangs_up_leads_nothing_for_a_moment_or_until_it_is_there_again() {
+fn disconnected_broker_is_briefly_shown_as_down() {
     let now = Instant::now();
     let mut health = health(&[0, 1, 2], now);
     assert_eq!(shown(&health, now), [0, 1, 2]);
     [1, 2, 7].iter().for_each(|id| health.on_hang_up(*id, now));
     assert_eq!(shown(&health, now), [0]);
-    health.on_answer(2);
+    health.on_leader_connected(2);
     assert_eq!(shown(&health, now), [0, 2]);
-    assert_eq!(health.elections(now), [(1, now + ELECTION), (7, now + ELECTION)]);
-    assert_eq!(shown(&health, now + LEADS_NOTHING), [0, 1, 2], "the image applies again");
+    assert_eq!(health.elections(now), [(1, now + ELECTION_WAIT), (7, now + ELECTION_WAIT)]);
+    assert_eq!(shown(&health, now + SHOWN_DOWN_TIME), [0, 1, 2], "the image applies again");
 }
 
 #[test]
-fn questions_wait_from_when_it_went_away_however_often_it_refuses() {
+fn election_wait_starts_at_the_first_disconnect() {
     let mut now = Instant::now();
     let mut health = health(&[0, 1, 2], now);
     for _ in 0..6 {
         health.on_hang_up(1, now);
-        now += ELECTION / 5;
+        now += ELECTION_WAIT / 5;
     }
     assert_eq!((shown(&health, now), health.elections(now)), (vec![0, 2], vec![]));
-    now += LISTED;
+    now += STAY_LISTED_TIME;
     health.on_hang_up(1, now);
-    assert_eq!(health.elections(now), [(1, now + ELECTION)]);
+    assert_eq!(health.elections(now), [(1, now + ELECTION_WAIT)]);
 }
 
 #[test]
-fn a_broker_that_hangs_up_is_listed_yet() {
+fn disconnected_broker_stays_listed() {
     let now = Instant::now();
     let mut health = health(&[0, 1, 2], now);
     health.on_hang_up(1, now);
     assert_eq!(listed(&health, now), [false, true, false]);
-    assert!(!health.is_listed(1, now + LISTED));
+    assert!(!health.is_listed(1, now + STAY_LISTED_TIME));
 }
 
 #[test]
 fn a_broker_that_is_down_is_listed_for_a_while_whether_it_led_or_not() {
     let now = Instant::now();
     let mut health = health(&[0, 1], now);
-    health.on_picture(&image(&[0]), now);
-    health.on_picture(&image(&[0]), now + LISTED / 2);
-    assert_eq!(listed(&health, now + LISTED / 2), [false, true, false], "2 was down before");
-    assert_eq!(listed(&health, now + LISTED), [false; 3]);
-    health.on_picture(&image(&[0, 1]), now);
+    health.on_image(&image(&[0]), now);
+    health.on_image(&image(&[0]), now + STAY_LISTED_TIME / 2);
+    assert_eq!(listed(&health, now + STAY_LISTED_TIME / 2), [false, true, false], "2 was down before");
+    assert_eq!(listed(&health, now + STAY_LISTED_TIME), [false; 3]);
+    health.on_image(&image(&[0, 1]), now);
     assert_eq!(listed(&health, now), [false; 3], "the image lists it");
 }
 
 #[test]
-fn a_follower_that_is_not_heard_for_its_time_is_silent_until_it_is_heard() {
+fn follower_is_silent_from_timeout_until_its_next_frame() {
     let (mut health, both) = (health(&[0, 1, 2], Instant::now()), [1, 2].into());
     for _ in 0..3 {
         health.on_round(&both, ROUND, SILENCE);
         health.on_heard(1);
     }
-    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
     health.on_round(&both, ROUND, SILENCE);
     let never_heard = PeerHealth::Silent { patience_ms: 2_000, unheard_ms: 2_000 };
-    assert_eq!(health.belief(2, &key(0)), never_heard);
-    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(2, &key(0)), never_heard);
+    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
     health.keeps_silent = true;
-    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
     health.keeps_silent = false;
     health.on_heard(2);
     health.on_round(&both, ROUND, SILENCE);
-    assert_eq!(health.belief(2, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(2, &key(0)), PeerHealth::Well);
     for _ in 0..3 {
         health.on_round(&both, ROUND, SILENCE);
     }
     let fell_silent = PeerHealth::Silent { patience_ms: 2_000, unheard_ms: 1_000 };
-    assert_eq!(health.belief(2, &key(0)), fell_silent);
-    health.on_goodbye(2);
+    assert_eq!(health.peer_health(2, &key(0)), fell_silent);
+    health.on_session_closed(2);
     health.on_round(&both, ROUND, SILENCE);
-    assert_eq!(health.belief(2, &key(0)), never_heard);
+    assert_eq!(health.peer_health(2, &key(0)), never_heard);
 }
 
 #[test]
-fn a_follower_that_had_no_reason_to_call_is_not_silent() {
+fn follower_with_nothing_to_fetch_is_not_silent() {
     let mut health = health(&[0, 1, 2], Instant::now());
     let mut rounds = |expected: &[i32], count: usize| {
         let expected = expected.iter().copied().collect();
         (0..count).for_each(|_| health.on_round(&expected, ROUND, SILENCE));
-        health.belief(1, &key(0)) == PeerHealth::Well
+        health.peer_health(1, &key(0)) == PeerHealth::Well
     };
     assert!(rounds(&[], 9) && rounds(&[1], 3), "the timer starts when it begins to follow");
     assert!(rounds(&[2], 1) && rounds(&[1], 3), "and restarts after a gap");
@@ -148,32 +148,32 @@ fn a_broker_that_cannot_serve_a_partition_is_dead_there() {
     let mut image = image(&[1, 2]).as_ref().clone();
     image.brokers.get_mut(&2).unwrap().offline = Arc::new(Offline::named([key(3)].into()));
     let mut health = Health::default();
-    health.on_picture(&image, now);
+    health.on_image(&image, now);
     assert!(health.has_losses());
-    assert_eq!(health.belief(2, &key(3)), PeerHealth::Dead);
-    assert_eq!(health.belief(2, &key(4)), PeerHealth::Well);
-    assert_eq!(health.belief(3, &key(4)), PeerHealth::Dead, "there is no such broker");
+    assert_eq!(health.peer_health(2, &key(3)), PeerHealth::Dead);
+    assert_eq!(health.peer_health(2, &key(4)), PeerHealth::Well);
+    assert_eq!(health.peer_health(3, &key(4)), PeerHealth::Dead, "there is no such broker");
 }
 
 #[test]
-fn the_dead_are_left_to_the_operator_for_a_moment() {
+fn operator_gets_time_to_remove_dead_brokers() {
     let begun = Instant::now();
     let mut health = health(&[1, 2], begun);
-    health.on_time(begun + OPERATOR_FIRST);
+    health.on_time(begun + OPERATOR_GRACE);
     assert!(health.has_losses(), "0 was down from the beginning");
     assert!(
         health.on_no_process(1, &led_by(1, &[1, 2]), begun)
             && !health.on_no_process(1, &led_by(1, &[1, 2]), begun)
     );
-    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
     let due = health.next_due().unwrap();
-    assert_eq!(due, begun + OPERATOR_FIRST);
+    assert_eq!(due, begun + OPERATOR_GRACE);
     health.on_time(due);
-    assert_eq!((health.belief(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
+    assert_eq!((health.peer_health(1, &key(0)), health.next_due()), (PeerHealth::Dead, None));
     // A broker that reconnects and disappears again counts as a new death.
-    assert!(health.on_call(1, due));
+    assert!(health.on_follower_connected(1, due));
     health.on_no_process(1, &led_by(1, &[1, 2]), due);
-    assert_eq!(health.belief(1, &key(0)), PeerHealth::Well);
+    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Well);
 }
 
 #[test]
@@ -181,25 +181,25 @@ fn a_broker_that_is_taken_out_of_the_cluster_while_it_is_dead_is_not_waited_for(
     let now = Instant::now();
     let mut health = health(&[1, 2], now);
     health.on_no_process(1, &image(&[1, 2]), now);
-    health.on_picture(&ClusterImage::default(), now);
-    health.on_time(now + OPERATOR_FIRST);
+    health.on_image(&ClusterImage::default(), now);
+    health.on_time(now + OPERATOR_GRACE);
     assert_eq!(health.next_due(), None);
-    assert_eq!([1, 2].map(|id| health.belief(id, &key(0))), [PeerHealth::Dead; 2]);
+    assert_eq!([1, 2].map(|id| health.peer_health(id, &key(0))), [PeerHealth::Dead; 2]);
 }
 
 #[test]
-fn what_the_operator_has_left_is_due_a_moment_after_its_elections() {
+fn leader_removes_dead_broker_soon_after_elections() {
     let begun = Instant::now();
     let mut health = health(&[0, 1, 2], begun);
     health.on_no_process(1, &led_by(1, &[0, 1, 2]), begun);
-    health.on_picture(&led_by(1, &[0, 1, 2]), begun);
-    assert_eq!(health.next_due(), Some(begun + OPERATOR_FIRST), "others are to be elected yet");
-    let elected = begun + ELECTED;
-    health.on_picture(&led_by(2, &[0, 1, 2]), elected);
-    health.on_picture(&led_by(2, &[0, 2]), elected + ELECTED / 2);
-    assert_eq!(health.next_due(), Some(elected + ELECTED));
-    health.on_time(elected + ELECTED);
-    assert_eq!(health.belief(1, &key(0)), PeerHealth::Dead);
+    health.on_image(&led_by(1, &[0, 1, 2]), begun);
+    assert_eq!(health.next_due(), Some(begun + OPERATOR_GRACE), "others are to be elected yet");
+    let elected = begun + POST_ELECTION_GRACE;
+    health.on_image(&led_by(2, &[0, 1, 2]), elected);
+    health.on_image(&led_by(2, &[0, 2]), elected + POST_ELECTION_GRACE / 2);
+    assert_eq!(health.next_due(), Some(elected + POST_ELECTION_GRACE));
+    health.on_time(elected + POST_ELECTION_GRACE);
+    assert_eq!(health.peer_health(1, &key(0)), PeerHealth::Dead);
 }
 
 #[test]
@@ -207,5 +207,5 @@ fn elections_that_were_seen_before_the_death_count() {
     let begun = Instant::now();
     let mut health = health(&[0, 1, 2], begun);
     health.on_no_process(1, &led_by(2, &[0, 1, 2]), begun);
-    assert_eq!(health.next_due(), Some(begun + ELECTED));
+    assert_eq!(health.next_due(), Some(begun + POST_ELECTION_GRACE));
 }

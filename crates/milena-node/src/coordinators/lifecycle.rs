@@ -48,7 +48,7 @@ impl Follower {
 
     fn follow_view<M: HostedMachine>(&mut self, coordinators: &Arc<Coordinators>) {
         let view = coordinators.node.view();
-        M::all(coordinators).take_settings();
+        M::all(coordinators).apply_config();
         Self::follow_leaders::<M>(coordinators, &view);
         self.follow_deletions::<M>(coordinators, &view.image);
     }
@@ -73,7 +73,7 @@ impl Follower {
         for (index, partition) in led {
             let known = M::all(coordinators).shards.read().get(&index).cloned();
             match known {
-                Some(shard) => shard.go_on(),
+                Some(shard) => shard.resume_writes(),
                 None => {
                     let epoch = partition.state().leader_epoch;
                     let shard = Shard::new(partition, epoch);
@@ -135,12 +135,12 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
                 if !shard.activate(machine, effects) {
                     return;
                 }
-                M::all(&coordinators).give_settings(&shard);
+                M::all(&coordinators).apply_config_to(&shard);
                 M::all(&coordinators).mark_readable(&shard);
                 M::all(&coordinators).changed();
                 tokio::select! {
                     () = shard.run() => {}
-                    () = M::look_after(coordinators.clone(), shard.clone()) => {}
+                    () = M::run_background(coordinators.clone(), shard.clone()) => {}
                 }
                 if shard.is_closed() {
                     return;
@@ -166,7 +166,7 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
 
 impl<M: HostedMachine> Shards<M> {
     /// Applies the broker config to every shard if it has changed.
-    pub(super) fn take_settings(&self) {
+    pub(super) fn apply_config(&self) {
         let mut taken = self.settings.lock();
         let settings = self.peers.node.config();
         if !Arc::ptr_eq(&settings, &taken) {
@@ -177,7 +177,7 @@ impl<M: HostedMachine> Shards<M> {
     }
 
     /// Applies the current config to a shard, which may have missed a change while it was loading.
-    fn give_settings(&self, shard: &Shard<M>) {
+    fn apply_config_to(&self, shard: &Shard<M>) {
         let taken = self.settings.lock();
         shard.set_config(Arc::new(M::settings(&taken)));
     }

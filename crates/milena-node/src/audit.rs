@@ -25,22 +25,22 @@ use tracing::info;
 pub const TARGET: &str = "audit";
 
 /// Maximum authentication and denial lines per address in each `WINDOW`. A summary line counts the rest.
-const LINES: u64 = 100;
+const MAX_LINES: u64 = 100;
 const WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of addresses tracked per window. All further addresses share one allowance.
-const ADDRESSES: usize = 1000;
+const MAX_ADDRESSES: usize = 1000;
 /// Maximum length of a field in characters, because untrusted names can be as long as a request.
-const LONGEST: usize = 500;
+const MAX_FIELD_CHARS: usize = 500;
 
 /// The audit log of one broker.
 #[derive(Debug, Default)]
-pub struct Trail {
+pub struct AuditLog {
     refusals: Counter,
     changes: Counter,
     told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>,
 }
 
-impl Trail {
+impl AuditLog {
     /// Adds the denial and change counters to `registry`.
     pub fn register(&self, registry: &mut Registry) {
         let help = "Client operations denied by authorization";
@@ -51,17 +51,17 @@ impl Trail {
 
     /// Logs a successful authentication.
     pub fn logged_in(&self, principal: &Principal, address: SocketAddr, listener: &str, mechanism: &str) {
-        if self.is_to_be_told(address) {
-            let (principal, object) = (short(principal), short(format_args!("listener/{listener}")));
+        if self.should_log(address) {
+            let (principal, object) = (truncated(principal), truncated(format_args!("listener/{listener}")));
             info!(target: TARGET, principal, %address, object, mechanism, "login");
         }
     }
 
     /// Logs a failed authentication, with the claimed user if there is one.
     pub fn login_refused(&self, reason: &Denied, address: SocketAddr, listener: &str, mechanism: &str) {
-        if self.is_to_be_told(address) {
-            let principal = reason.user().map(|user| short(format_args!("User:{user}")));
-            let (object, reason) = (short(format_args!("listener/{listener}")), short(reason));
+        if self.should_log(address) {
+            let principal = reason.user().map(|user| truncated(format_args!("User:{user}")));
+            let (object, reason) = (truncated(format_args!("listener/{listener}")), truncated(reason));
             info!(target: TARGET, principal, %address, object, mechanism, reason, "login refused");
         }
     }
@@ -75,9 +75,9 @@ impl Trail {
         (kind, name): (AclResourceType, &str),
     ) {
         self.refusals.inc();
-        if self.is_to_be_told(address) {
-            let object = short(format_args!("{}/{name}", format!("{kind:?}").to_lowercase()));
-            info!(target: TARGET, principal = short(principal), %address, ?operation, object, "refused");
+        if self.should_log(address) {
+            let object = truncated(format_args!("{}/{name}", format!("{kind:?}").to_lowercase()));
+            info!(target: TARGET, principal = truncated(principal), %address, ?operation, object, "refused");
         }
     }
 
@@ -92,43 +92,43 @@ impl Trail {
         change: Option<impl Display>,
     ) {
         self.changes.inc();
-        let (principal, object, change) = (short(principal), short(object), change.map(short));
+        let (principal, object, change) = (truncated(principal), truncated(object), change.map(truncated));
         info!(target: TARGET, principal, %address, ?operation, object, change, "changed");
     }
 
     /// Applies the rate limit for an address, whose client may retry a thousand times a second.
-    fn is_to_be_told(&self, address: SocketAddr) -> bool {
+    fn should_log(&self, address: SocketAddr) -> bool {
         let mut told = self.told.lock();
         if told.is_empty()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(tell_left_out(self.told.clone()));
+            runtime.spawn(log_suppressed(self.told.clone()));
         }
         let ip = Some(address.ip().to_canonical())
-            .filter(|ip| told.len() < ADDRESSES || told.contains_key(&Some(*ip)));
+            .filter(|ip| told.len() < MAX_ADDRESSES || told.contains_key(&Some(*ip)));
         let lines = told.entry(ip).or_default();
         *lines += 1;
-        *lines <= LINES
+        *lines <= MAX_LINES
     }
 }
 
 /// Resets the rate limits at the end of the window and logs how many lines were suppressed.
-async fn tell_left_out(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
+async fn log_suppressed(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     sleep(WINDOW).await;
     let told = std::mem::take(&mut *told.lock());
-    for (ip, lines) in told.into_iter().filter(|(_, lines)| *lines > LINES) {
+    for (ip, lines) in told.into_iter().filter(|(_, lines)| *lines > MAX_LINES) {
         let address = ip.map_or_else(|| "others".to_owned(), |ip| ip.to_string());
-        info!(target: TARGET, address, left_out = lines - LINES, "logins and refusals left out");
+        info!(target: TARGET, address, left_out = lines - MAX_LINES, "logins and refusals left out");
     }
 }
 
 /// Returns whether a change was stored, even if it has not taken effect yet.
-pub fn is_made<T>(done: &Result<T, Refusal>) -> bool {
+pub fn is_change_stored<T>(done: &Result<T, Refusal>) -> bool {
     done.as_ref().err().is_none_or(|refusal| refusal.code == ResponseError::RequestTimedOut)
 }
 
 /// Returns the audit object name for the config of one broker or all brokers.
-pub fn object_of_brokers(id: Option<i32>) -> String {
+pub fn broker_object_name(id: Option<i32>) -> String {
     id.map_or_else(|| format!("cluster/{CLUSTER_NAME}"), |id| format!("broker/{id}"))
 }
 
@@ -141,9 +141,9 @@ pub fn shown(changes: &ConfigChanges) -> String {
     changes.iter().map(change).collect::<Vec<_>>().join(", ")
 }
 
-fn short(text: impl Display) -> String {
+fn truncated(text: impl Display) -> String {
     let mut text = text.to_string();
-    if let Some((end, _)) = text.char_indices().nth(LONGEST) {
+    if let Some((end, _)) = text.char_indices().nth(MAX_FIELD_CHARS) {
         text.truncate(end);
     }
     text
@@ -154,15 +154,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_thousand_refusals_are_few_lines() {
-        let trail = Trail::default();
+    async fn denials_are_rate_limited_per_address() {
+        let trail = AuditLog::default();
         let at = |last: u8| SocketAddr::from(([10, 0, 0, last], 1000));
-        let told = |address| (0..1000).filter(|_| trail.is_to_be_told(address)).count();
+        let told = |address| (0..1000).filter(|_| trail.should_log(address)).count();
         assert_eq!((told(at(1)), told(at(1)), told(at(2))), (100, 0, 100));
-        let others = (0..100_000u32).filter(|ip| trail.is_to_be_told((ip.to_be_bytes(), 1).into())).count();
-        assert_eq!((others, trail.told.lock().len()), (ADDRESSES - 2 + 100, ADDRESSES + 1));
+        let others = (0..100_000u32).filter(|ip| trail.should_log((ip.to_be_bytes(), 1).into())).count();
+        assert_eq!((others, trail.told.lock().len()), (MAX_ADDRESSES - 2 + 100, MAX_ADDRESSES + 1));
         sleep(2 * WINDOW).await;
         assert!(trail.told.lock().is_empty());
-        assert!(trail.is_to_be_told(at(1)));
+        assert!(trail.should_log(at(1)));
     }
 }

@@ -8,7 +8,10 @@ use crate::Refusal;
 ///
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION with both names.
-pub fn check_spelling<'a>(name: &str, mut others: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
+pub fn check_case_collision<'a>(
+    name: &str,
+    mut others: impl Iterator<Item = &'a str>,
+) -> Result<(), Refusal> {
     let Some(other) = others.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else {
         return Ok(());
     };

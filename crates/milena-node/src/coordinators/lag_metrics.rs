@@ -52,7 +52,7 @@ struct Labels {
 }
 
 /// A topic name and partition index.
-type Named = (Arc<str>, i32);
+type TopicPartition = (Arc<str>, i32);
 
 impl Lags {
     /// Adds the metric to `registry`.
@@ -88,7 +88,7 @@ impl Lags {
 }
 
 /// Returns all committed offsets as (group, partition, offset).
-fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, Named, i64)> {
+fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, TopicPartition, i64)> {
     let (mut all, mut names) = (Vec::new(), HashMap::<String, Arc<str>>::new());
     // Groups that are still loading are included in a later refresh.
     let _ = coordinators.groups.each(|coordinator| {
@@ -109,10 +109,10 @@ fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, Named, i64)> {
 /// Returns the high watermarks of these partitions, omitting those whose leader does not report one.
 pub async fn log_ends(
     coordinators: &Coordinators,
-    wanted: impl Iterator<Item = &Named>,
-) -> HashMap<Named, i64> {
+    wanted: impl Iterator<Item = &TopicPartition>,
+) -> HashMap<TopicPartition, i64> {
     let image = coordinators.node.view().image.clone();
-    let (mut ends, mut elsewhere) = (HashMap::new(), BTreeMap::<i32, BTreeSet<Named>>::new());
+    let (mut ends, mut elsewhere) = (HashMap::new(), BTreeMap::<i32, BTreeSet<TopicPartition>>::new());
     for named in wanted {
         match leader(&image, named) {
             Some(id) if id == coordinators.node.id => {
@@ -133,15 +133,15 @@ pub async fn log_ends(
     ends
 }
 
-fn leader(image: &ClusterImage, (topic, index): &Named) -> Option<i32> {
+fn leader(image: &ClusterImage, (topic, index): &TopicPartition) -> Option<i32> {
     image.topic(topic)?.partition(*index)?.leader
 }
 
 async fn ends_elsewhere(
     coordinators: &Coordinators,
     leader: i32,
-    partitions: BTreeSet<Named>,
-) -> Vec<(Named, i64)> {
+    partitions: BTreeSet<TopicPartition>,
+) -> Vec<(TopicPartition, i64)> {
     let mut topics = BTreeMap::<Arc<str>, Vec<ListOffsetsPartition>>::new();
     for (name, index) in partitions {
         let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
@@ -169,7 +169,10 @@ async fn ends_elsewhere(
 }
 
 /// Returns the lag by group and topic, omitting partitions whose end offset is unknown.
-fn lags(committed: &[(String, Named, i64)], ends: &HashMap<Named, i64>) -> BTreeMap<Labels, i64> {
+fn lags(
+    committed: &[(String, TopicPartition, i64)],
+    ends: &HashMap<TopicPartition, i64>,
+) -> BTreeMap<Labels, i64> {
     let mut lags = BTreeMap::new();
     for (group, partition, offset) in committed {
         if let Some(end) = ends.get(partition) {
@@ -185,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_lacks_what_is_behind_its_offsets_in_all_partitions() {
+    fn lag_is_summed_over_partitions() {
         let topic: Arc<str> = Arc::from("orders");
         let of = |index| (topic.clone(), index);
         let committed = [

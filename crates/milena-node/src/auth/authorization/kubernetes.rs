@@ -27,7 +27,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
-use super::memory::Memory;
+use super::saved_grants::SavedGrantsFile;
 use crate::auth::ApiClient;
 
 /// File with the last access review results. Apache Kafka ignores it.
@@ -35,78 +35,78 @@ const FILE: &str = "last-known-rights";
 /// API group of the resources.
 const GROUP: &str = "kafka.milena.dev";
 /// Maximum number of concurrent access reviews per user.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_REVIEWS: usize = 16;
 /// Maximum number of names reviewed for one request. Lists omit the remaining names.
-const MOST_NAMES: usize = 1000;
+const MAX_NAMES_PER_REQUEST: usize = 1000;
 /// Time limit for one access review.
 const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after a failed access review during which none is sent.
 const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Interval between checks for cached results that need a refresh.
-const LOOKS: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs an access review and returns whether the operation is allowed.
 pub type Reviewer =
     Arc<dyn Fn(&Principal, &AccessReview) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
 
 /// The RBAC authorizer, with its cache of access review results.
-pub struct Kubernetes {
+pub struct RbacAuthorizer {
     reviewer: Reviewer,
-    users: Mutex<HashMap<Arc<str>, Arc<Granted>>>,
+    users: Mutex<HashMap<Arc<str>, Arc<RbacGrants>>>,
     /// Saved results, used while the API server is unavailable.
-    memory: Memory,
+    memory: SavedGrantsFile,
     begun: Instant,
     /// End of the backoff after a failed access review.
-    silent_until: Mutex<Option<Instant>>,
+    backoff_until: Mutex<Option<Instant>>,
 }
 
 /// The cached RBAC results of one user.
-pub struct Granted {
+pub struct RbacGrants {
     principal: Principal,
     answers: RwLock<RbacCache>,
     /// Number of times that a result has changed.
     changes: AtomicU64,
     /// Serializes reviews, because the connections of one user need the same ones.
     asking: tokio::sync::Mutex<()>,
-    asked: Weak<Kubernetes>,
+    asked: Weak<RbacAuthorizer>,
 }
 
-impl std::fmt::Debug for Granted {
+impl std::fmt::Debug for RbacGrants {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Granted").field("principal", &self.principal).finish_non_exhaustive()
     }
 }
 
-impl Kubernetes {
+impl RbacAuthorizer {
     /// Creates an authorizer that reviews access in `namespace` and saves the results in `folder`.
-    pub fn new(client: ApiClient, namespace: &str, folder: &Path) -> Arc<Kubernetes> {
+    pub fn new(client: ApiClient, namespace: &str, folder: &Path) -> Arc<RbacAuthorizer> {
         let namespace = namespace.to_owned();
         let reviewer = move |principal: &Principal, question: &AccessReview| {
             let (client, review) = (client.clone(), review(&namespace, principal, question));
             async move { Ok(client.review(&review).await?.status.is_some_and(|status| status.allowed)) }
                 .boxed()
         };
-        Kubernetes::with(Arc::new(reviewer), folder)
+        RbacAuthorizer::with(Arc::new(reviewer), folder)
     }
 
     /// Creates an authorizer with a custom reviewer.
-    pub fn with(reviewer: Reviewer, folder: &Path) -> Arc<Kubernetes> {
-        Arc::new(Kubernetes {
+    pub fn with(reviewer: Reviewer, folder: &Path) -> Arc<RbacAuthorizer> {
+        Arc::new(RbacAuthorizer {
             reviewer,
             users: Mutex::default(),
-            memory: Memory::of(folder.join(FILE)),
+            memory: SavedGrantsFile::of(folder.join(FILE)),
             begun: Instant::now(),
-            silent_until: Mutex::default(),
+            backoff_until: Mutex::default(),
         })
     }
 
     /// Returns the cache entry of a user, creating it if needed.
-    pub(super) fn granted_to(self: &Arc<Self>, principal: &Principal) -> Arc<Granted> {
+    pub(super) fn granted_to(self: &Arc<Self>, principal: &Principal) -> Arc<RbacGrants> {
         let mut users = self.users.lock();
         if let Some(known) = users.get(principal.name()).filter(|known| known.principal == *principal) {
             return known.clone();
         }
-        let granted = Arc::new(Granted {
+        let granted = Arc::new(RbacGrants {
             principal: principal.clone(),
             answers: RwLock::default(),
             changes: AtomicU64::new(0),
@@ -119,19 +119,20 @@ impl Kubernetes {
 
     /// Runs an access review, or fails at once during the backoff after a failure.
     async fn review(&self, principal: &Principal, question: &AccessReview) -> Result<bool, String> {
-        if self.silent_until.lock().is_some_and(|until| Instant::now() < until) {
+        if self.backoff_until.lock().is_some_and(|until| Instant::now() < until) {
             return Err("backing off after a failed access review".to_owned());
         }
         let answer = timeout(ACCESS_REVIEW_TIMEOUT, (self.reviewer)(principal, question)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("access review timed out after {ACCESS_REVIEW_TIMEOUT:?}")));
-        *self.silent_until.lock() = answer.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
+        let answer = answer
+            .unwrap_or_else(|_| Err(format!("access review timed out after {ACCESS_REVIEW_TIMEOUT:?}")));
+        *self.backoff_until.lock() = answer.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
         answer
     }
 
     /// Returns the cached grants of all connected users as ACL bindings.
     pub fn allowed(&self) -> Vec<Binding> {
-        let users: Vec<Arc<Granted>> = self.users.lock().values().cloned().collect();
-        let of_user = |granted: Arc<Granted>| {
+        let users: Vec<Arc<RbacGrants>> = self.users.lock().values().cloned().collect();
+        let of_user = |granted: Arc<RbacGrants>| {
             let allowed: Vec<AccessReview> = granted.answers.read().allowed().collect();
             allowed.into_iter().map(move |question| binding(granted.principal.name(), &question))
         };
@@ -140,12 +141,12 @@ impl Kubernetes {
 
     /// Refreshes the results of connected users and evicts the other users. Never returns.
     pub async fn keep_fresh(self: Arc<Self>) {
-        let mut looks = interval(LOOKS);
+        let mut looks = interval(REFRESH_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_away = false;
         loop {
             looks.tick().await;
-            let users: Vec<Arc<Granted>> = {
+            let users: Vec<Arc<RbacGrants>> = {
                 let mut users = self.users.lock();
                 users.retain(|_, granted| Arc::strong_count(granted) > 1);
                 users.values().cloned().collect()
@@ -163,7 +164,7 @@ impl Kubernetes {
             let answers =
                 stream::iter(due).map(|(granted, question)| async move { granted.ask(&question).await });
             let errors: Vec<String> = answers
-                .buffer_unordered(AT_A_TIME)
+                .buffer_unordered(MAX_CONCURRENT_REVIEWS)
                 .filter_map(|answer| async move { answer.err() })
                 .collect()
                 .await;
@@ -183,7 +184,7 @@ impl Kubernetes {
     }
 }
 
-impl Granted {
+impl RbacGrants {
     /// Returns the number of times that a result has changed.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
@@ -195,7 +196,12 @@ impl Granted {
     }
 
     /// Reviews an operation for all names first and, if that is denied, for each of `names`.
-    pub(super) async fn learn(&self, operation: AclOperation, kind: AclResourceType, names: Vec<Arc<str>>) {
+    pub(super) async fn review_access(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: Vec<Arc<str>>,
+    ) {
         let Some(asked) = self.asked.upgrade() else { return };
         let _turn = self.asking.lock().await;
         self.answers.write().need(operation, kind, asked.begun.elapsed());
@@ -203,7 +209,7 @@ impl Granted {
         self.ask_all(of_all).await;
         let of_some: Vec<AccessReview> = {
             let answers = self.answers.read();
-            let names = names.iter().take(MOST_NAMES);
+            let names = names.iter().take(MAX_NAMES_PER_REQUEST);
             names.flat_map(|name| answers.open_of_one(operation, kind, name)).collect()
         };
         self.ask_all(of_some).await;
@@ -212,7 +218,7 @@ impl Granted {
     async fn ask_all(&self, questions: Vec<AccessReview>) {
         let answers = stream::iter(questions).map(|question| async move { self.ask(&question).await });
         // A failed review leaves no result, so the operation is denied until a review succeeds.
-        answers.buffer_unordered(AT_A_TIME).for_each(|_| async {}).await;
+        answers.buffer_unordered(MAX_CONCURRENT_REVIEWS).for_each(|_| async {}).await;
     }
 
     async fn ask(&self, question: &AccessReview) -> Result<(), String> {

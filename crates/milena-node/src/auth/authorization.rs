@@ -1,9 +1,9 @@
-//! Authorization. Each request checks [`Rights`], which the connection caches until the ACLs or the principal
+//! Authorization. Each request checks [`Permissions`], which the connection caches until the ACLs or the principal
 //! change. A decision is a lookup in the ACLs of the KafkaUsers and, for Kubernetes identities, in cached
 //! RBAC results.
 
 mod kubernetes;
-mod memory;
+mod saved_grants;
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -27,21 +27,21 @@ use milena_coordinators::groups::consumer::Viewer;
 use milena_net::Peer;
 use tokio::runtime::Handle;
 
-use crate::trail::Trail;
-pub use kubernetes::{Granted, Kubernetes};
+use crate::audit::AuditLog;
+pub use kubernetes::{RbacAuthorizer, RbacGrants};
 
 /// The authorizer of one broker.
 #[derive(Default)]
 pub struct Authorizer {
     /// `None` while authorization is disabled.
-    access: ArcSwapOption<Access>,
-    kubernetes: ArcSwapOption<Kubernetes>,
-    trail: Arc<Trail>,
+    access: ArcSwapOption<AuthorizationConfig>,
+    kubernetes: ArcSwapOption<RbacAuthorizer>,
+    trail: Arc<AuditLog>,
 }
 
 /// A snapshot of the authorization config.
 #[derive(Debug)]
-struct Access {
+struct AuthorizationConfig {
     users: Arc<Users>,
     super_users: HashSet<String>,
     /// `allow.everyone.if.no.acl.found`
@@ -50,29 +50,29 @@ struct Access {
 
 /// A connection's cache of its client's permissions.
 #[derive(Debug, Default)]
-pub struct KnownRights(ArcSwapOption<Limited>);
+pub struct CachedPermissions(ArcSwapOption<ClientPermissions>);
 
 /// A snapshot of a client's permissions.
 #[derive(Clone, Debug, Default)]
-pub struct Rights(Option<Arc<Limited>>);
+pub struct Permissions(Option<Arc<ClientPermissions>>);
 
 /// The permissions of a client that is subject to authorization.
 #[derive(Debug)]
-struct Limited {
+struct ClientPermissions {
     /// Unique number of this snapshot.
     number: u64,
-    access: Arc<Access>,
+    access: Arc<AuthorizationConfig>,
     principal: Arc<Principal>,
     address: SocketAddr,
-    trail: Arc<Trail>,
+    trail: Arc<AuditLog>,
     rules: UserAcls,
     is_super: bool,
-    granted: Option<Arc<Granted>>,
+    granted: Option<Arc<RbacGrants>>,
 }
 
 /// Version of a client's permissions. Decisions cached under a different stamp may be stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp(u64, u64);
+pub struct PermissionsVersion(u64, u64);
 
 /// Returns Kafka's authorization error for a resource type.
 pub fn unauthorized(kind: AclResourceType) -> Refusal {
@@ -92,13 +92,14 @@ pub fn unauthorized(kind: AclResourceType) -> Refusal {
 impl Authorizer {
     /// Creates an authorizer that records denials in `trail`. It allows everything until authorization is
     /// configured.
-    pub fn new(trail: Arc<Trail>) -> Authorizer {
+    pub fn new(trail: Arc<AuditLog>) -> Authorizer {
         Authorizer { trail, ..Authorizer::default() }
     }
 
     /// Applies the ACLs of `users`. If `open` is true, resources without any ACL are accessible to everyone.
     pub fn follow(&self, users: &Arc<Users>, open: bool) {
-        let same = |access: &Arc<Access>| Arc::ptr_eq(&access.users, users) && access.open == open;
+        let same =
+            |access: &Arc<AuthorizationConfig>| Arc::ptr_eq(&access.users, users) && access.open == open;
         let known = self.access.load();
         if known.as_ref().map_or_else(|| users.authorization.is_none(), same) {
             return;
@@ -106,13 +107,13 @@ impl Authorizer {
         let access = users.authorization.as_ref().map(|authorization| {
             let name = |user: &String| user_of_principal(user).unwrap_or(user).to_owned();
             let super_users = authorization.super_users.iter().map(name).collect();
-            Arc::new(Access { users: users.clone(), super_users, open })
+            Arc::new(AuthorizationConfig { users: users.clone(), super_users, open })
         });
         self.access.store(access);
     }
 
     /// Enables Kubernetes RBAC in addition to ACLs.
-    pub fn ask_kubernetes(&self, kubernetes: Arc<Kubernetes>) {
+    pub fn ask_kubernetes(&self, kubernetes: Arc<RbacAuthorizer>) {
         self.kubernetes.store(Some(kubernetes));
     }
 
@@ -122,26 +123,26 @@ impl Authorizer {
     }
 
     /// Returns a client's permissions. They come from `kept`, except on the first call after a change.
-    pub(super) fn of(&self, peer: &Peer, kept: &KnownRights) -> Rights {
+    pub(super) fn of(&self, peer: &Peer, kept: &CachedPermissions) -> Permissions {
         let access = self.access.load();
-        let Some(access) = access.as_ref() else { return Rights::default() };
+        let Some(access) = access.as_ref() else { return Permissions::default() };
         // Brokers of this cluster and its operator may do everything.
         if peer.member.get().is_some() {
-            return Rights::default();
+            return Permissions::default();
         }
         let (known, principal) = (kept.0.load(), peer.principal.load());
         if let Some(limited) = known.as_ref()
             && Arc::ptr_eq(&limited.access, access)
             && Arc::ptr_eq(&limited.principal, &principal)
         {
-            return Rights(Some(limited.clone()));
+            return Permissions(Some(limited.clone()));
         }
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let kubernetes = self.kubernetes.load();
         // Only Kubernetes identities have groups. Other principals get no RBAC grants, even with the same
         // name.
         let is_known = !principal.groups().is_empty();
-        let limited = Arc::new(Limited {
+        let limited = Arc::new(ClientPermissions {
             number: NUMBERS.fetch_add(1, Ordering::Relaxed),
             access: access.clone(),
             principal: Arc::clone(&principal),
@@ -152,11 +153,11 @@ impl Authorizer {
             granted: kubernetes.as_ref().filter(|_| is_known).map(|asked| asked.granted_to(&principal)),
         });
         kept.0.store(Some(limited.clone()));
-        Rights(Some(limited))
+        Permissions(Some(limited))
     }
 }
 
-impl Limited {
+impl ClientPermissions {
     fn host(&self) -> IpAddr {
         self.address.ip().to_canonical()
     }
@@ -167,27 +168,27 @@ impl Limited {
     }
 }
 
-impl Rights {
+impl Permissions {
     /// Returns whether every operation is allowed.
-    pub fn are_all(&self) -> bool {
+    pub fn is_unrestricted(&self) -> bool {
         self.0.as_ref().is_none_or(|limited| limited.is_super)
     }
 
     /// Returns whether Kubernetes RBAC applies to this client.
-    pub fn asks_kubernetes(&self) -> bool {
+    pub fn uses_rbac(&self) -> bool {
         self.0.as_ref().is_some_and(|limited| !limited.is_super && limited.granted.is_some())
     }
 
     /// Returns the version of these permissions.
-    pub fn stamp(&self) -> Stamp {
-        let stamp = |limited: &Arc<Limited>| {
-            Stamp(limited.number, limited.granted.as_ref().map_or(0, |it| it.changes()))
+    pub fn stamp(&self) -> PermissionsVersion {
+        let stamp = |limited: &Arc<ClientPermissions>| {
+            PermissionsVersion(limited.number, limited.granted.as_ref().map_or(0, |it| it.changes()))
         };
         self.0.as_ref().map(stamp).unwrap_or_default()
     }
 
     /// Returns whether an operation is allowed, and records a denial in the audit log. Only cached RBAC
-    /// results count: see [`Rights::learn`].
+    /// results count: see [`Permissions::review_access`].
     pub fn allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let is_allowed = self.would_allow(operation, kind, name);
         if let (false, Some(limited)) = (is_allowed, &self.0) {
@@ -196,7 +197,7 @@ impl Rights {
         is_allowed
     }
 
-    /// Like [`Rights::allow`], but without an audit entry. Use it to filter lists, or if another permission
+    /// Like [`Permissions::allow`], but without an audit entry. Use it to filter lists, or if another permission
     /// also suffices.
     pub fn would_allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
@@ -221,7 +222,7 @@ impl Rights {
     }
 
     /// Returns whether any of these names needs an access review.
-    pub fn has_to_learn<'a>(
+    pub fn needs_review<'a>(
         &self,
         operation: AclOperation,
         kind: AclResourceType,
@@ -232,7 +233,7 @@ impl Rights {
 
     /// Runs access reviews for the names that have no cached RBAC result. Usually there are none, and this
     /// returns at once.
-    pub async fn learn<'a>(
+    pub async fn review_access<'a>(
         &self,
         operation: AclOperation,
         kind: AclResourceType,
@@ -242,7 +243,7 @@ impl Rights {
         if let Some(granted) = self.0.as_ref().and_then(|limited| limited.granted.as_ref())
             && !unknown.is_empty()
         {
-            granted.learn(operation, kind, unknown).await;
+            granted.review_access(operation, kind, unknown).await;
         }
     }
 
@@ -268,24 +269,80 @@ impl Rights {
     /// Returns the bit field of the authorized operations on a resource (KIP-430).
     pub async fn operations(&self, kind: AclResourceType, name: &str) -> i32 {
         let known = Operations::known_to(kind);
-        if self.are_all() {
+        if self.is_unrestricted() {
             return known.bits();
         }
         let mut allowed = Vec::new();
         for operation in known.iter() {
-            self.learn(operation, kind, [name]).await;
+            self.review_access(operation, kind, [name]).await;
             allowed.extend(self.would_allow(operation, kind, name).then_some(operation));
         }
         allowed.into_iter().collect::<Operations>().bits()
     }
 }
 
-impl Viewer for Rights {
+impl Viewer for Permissions {
     fn keep_visible(&self, topics: &mut BTreeSet<String>) {
         let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
         // Groups resolve subscriptions on a blocking thread, so it is safe to block here.
-        Handle::current().block_on(self.learn(describe, kind, topics.iter().map(String::as_str)));
+        Handle::current().block_on(self.review_access(describe, kind, topics.iter().map(String::as_str)));
         topics.retain(|name| self.would_allow(describe, kind, name));
+    }
+}
+
+/// Former name of [`Permissions`].
+#[deprecated(note = "renamed to `Permissions`")]
+pub type Rights = Permissions;
+
+/// Former name of [`CachedPermissions`].
+#[deprecated(note = "renamed to `CachedPermissions`")]
+pub type KnownRights = CachedPermissions;
+
+/// Former name of [`PermissionsVersion`].
+#[deprecated(note = "renamed to `PermissionsVersion`")]
+pub type Stamp = PermissionsVersion;
+
+/// Former name of [`RbacGrants`].
+#[deprecated(note = "renamed to `RbacGrants`")]
+pub type Granted = RbacGrants;
+
+/// Former name of [`RbacAuthorizer`].
+#[deprecated(note = "renamed to `RbacAuthorizer`")]
+pub type Kubernetes = RbacAuthorizer;
+
+impl Permissions {
+    /// Former name of [`Self::is_unrestricted`].
+    #[deprecated(note = "renamed to `is_unrestricted`")]
+    pub fn are_all(&self) -> bool {
+        self.is_unrestricted()
+    }
+
+    /// Former name of [`Self::uses_rbac`].
+    #[deprecated(note = "renamed to `uses_rbac`")]
+    pub fn asks_kubernetes(&self) -> bool {
+        self.uses_rbac()
+    }
+
+    /// Former name of [`Self::needs_review`].
+    #[deprecated(note = "renamed to `needs_review`")]
+    pub fn has_to_learn<'a>(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> bool {
+        self.needs_review(operation, kind, names)
+    }
+
+    /// Former name of [`Self::review_access`].
+    #[deprecated(note = "renamed to `review_access`")]
+    pub async fn learn<'a>(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        names: impl IntoIterator<Item = &'a str>,
+    ) {
+        self.review_access(operation, kind, names).await;
     }
 }
 

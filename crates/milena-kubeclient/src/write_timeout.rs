@@ -12,16 +12,16 @@ use tokio::time::{Instant, timeout};
 /// Timeout for slow writes. The API server allows a write 34 seconds, including its webhooks.
 pub const LONGEST_WRITE: Duration = Duration::from_secs(35);
 /// Time after a slow write during which the long timeout applies.
-const REMEMBERED: Duration = Duration::from_secs(60);
+const SLOW_PERIOD: Duration = Duration::from_secs(60);
 
 /// The time limit of one kind of write.
 #[derive(Debug)]
-pub struct Patience {
+pub struct WriteTimeout {
     usual: Duration,
     slow_at: Mutex<Option<Instant>>,
 }
 
-impl Patience {
+impl WriteTimeout {
     /// Creates a timeout of `usual`, which is extended while writes are slow.
     #[must_use]
     pub const fn new(usual: Duration) -> Self {
@@ -38,7 +38,7 @@ impl Patience {
     }
 
     fn limit(&self, now: Instant) -> Duration {
-        let is_slow = self.slow_at().is_some_and(|at| now.duration_since(at) < REMEMBERED);
+        let is_slow = self.slow_at().is_some_and(|at| now.duration_since(at) < SLOW_PERIOD);
         if is_slow { LONGEST_WRITE } else { self.usual }
     }
 
@@ -61,7 +61,7 @@ mod tests {
     fn writes_are_waited_for_while_they_are_slow() {
         let (usual, start) = (Duration::from_secs(2), Instant::now());
         let at = |millis| start + Duration::from_millis(millis);
-        let patience = Patience::new(usual);
+        let patience = WriteTimeout::new(usual);
         patience.note(at(0), at(10));
         assert_eq!(patience.limit(at(1_000)), usual);
         patience.note(at(1_000), at(3_000));

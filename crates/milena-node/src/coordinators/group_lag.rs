@@ -29,7 +29,7 @@ const BUCKET_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Handles a lag request from the operator.
-pub async fn answer_on_lag(coordinators: &Coordinators, question: Request) -> Response {
+pub async fn handle_lag_request(coordinators: &Coordinators, question: Request) -> Response {
     let answer = match question {
         Request::Offsets { group, topic } => offsets(coordinators, &group, topic.as_deref()),
         Request::Behind { positions, with_age } => behind(&coordinators.node, &positions, with_age).await,
@@ -53,7 +53,9 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
         found = Some((coordinator.kind_of(&group) == Some("share"), group, topics));
     });
     let Some((is_share_group, group, topics)) = found else {
-        return looked.map(|()| Response::NoGroup).map_err(|_| "the coordinator is loading groups".to_owned());
+        return looked
+            .map(|()| Response::NoGroup)
+            .map_err(|_| "the coordinator is loading groups".to_owned());
     };
     let (view, mut positions) = (coordinators.node.view(), Vec::new());
     for (topic, committed) in topics {
@@ -89,7 +91,8 @@ async fn behind(node: &Node, positions: &[Position], with_age: bool) -> Result<R
     for Position { topic, partition, offset, .. } in positions {
         let failed = |why: &str| format!("partition {partition} of {topic}: {why}");
         let refused = |error: PartitionError| failed(&error.message);
-        let replica = node.partition(topic, *partition).ok_or_else(|| failed("this broker has no replica"))?;
+        let replica =
+            node.partition(topic, *partition).ok_or_else(|| failed("this broker has no replica"))?;
         replica.check_leads().map_err(refused)?;
         let end = replica.latest_offset(Reach::HighWatermark).map_err(refused)?.offset;
         // Records deleted by retention do not count as lag.

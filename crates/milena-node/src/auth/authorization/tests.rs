@@ -44,10 +44,10 @@ fn alice(topics: &[&str]) -> Arc<Users> {
 }
 
 #[test]
-fn nothing_is_asked_until_it_is_wanted() {
+fn everything_is_allowed_until_authorization_is_enabled() {
     let authorizer = Authorizer::default();
     let peer = peer(Principal::anonymous());
-    assert!(peer.rights(&authorizer).are_all());
+    assert!(peer.rights(&authorizer).is_unrestricted());
     authorizer.follow(&alice(&[]), false);
     assert!(!peer.rights(&authorizer).allow(READ, TOPIC, "orders"));
     authorizer.follow(&Arc::default(), false);
@@ -55,7 +55,7 @@ fn nothing_is_asked_until_it_is_wanted() {
 }
 
 #[test]
-fn decisions_hold_until_rights_change() {
+fn permissions_are_cached_until_acls_change() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&["orders"]), false);
     let peer = peer(Principal::user("alice"));
@@ -78,13 +78,13 @@ fn super_users_and_brokers_may_do_everything() {
         assert!(peer(Principal::user(name)).rights(&authorizer).allow(READ, TOPIC, "orders"), "{name}");
     }
     let broker = peer(Principal::anonymous());
-    assert!(!broker.rights(&authorizer).are_all());
+    assert!(!broker.rights(&authorizer).is_unrestricted());
     broker.peer.member.set(Member::Broker(1)).unwrap();
-    assert!(broker.rights(&authorizer).are_all());
+    assert!(broker.rights(&authorizer).is_unrestricted());
 }
 
 #[test]
-fn what_no_rule_names_may_be_for_everybody() {
+fn resource_without_acls_can_be_open_to_everyone() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&["orders"]), true);
     let rights = peer(Principal::user("bob")).rights(&authorizer);
@@ -92,7 +92,11 @@ fn what_no_rule_names_may_be_for_everybody() {
 }
 
 /// Returns a fake authorizer that allows reading the topic in `allows`, and counts reviews in `asked`.
-fn kubernetes(folder: &Path, allows: Arc<ArcSwapOption<String>>, asked: Arc<AtomicUsize>) -> Arc<Kubernetes> {
+fn kubernetes(
+    folder: &Path,
+    allows: Arc<ArcSwapOption<String>>,
+    asked: Arc<AtomicUsize>,
+) -> Arc<RbacAuthorizer> {
     let reviewer = move |principal: &Principal, question: &AccessReview| {
         asked.fetch_add(1, Ordering::Relaxed);
         let topic =
@@ -100,11 +104,11 @@ fn kubernetes(folder: &Path, allows: Arc<ArcSwapOption<String>>, asked: Arc<Atom
         let allowed = topic && question.operation == READ && principal.groups() == ["system:authenticated"];
         async move { Ok(allowed) }.boxed()
     };
-    Kubernetes::with(Arc::new(reviewer), folder)
+    RbacAuthorizer::with(Arc::new(reviewer), folder)
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
+async fn access_reviews_are_cached_and_refreshed() {
     let (allows, asked) = (Arc::new(ArcSwapOption::empty()), Arc::new(AtomicUsize::new(0)));
     allows.store(Some(Arc::new("orders".to_owned())));
     let authorizer = Authorizer::default();
@@ -118,7 +122,7 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     let rights = peer.rights(&authorizer);
     assert!(!rights.allow(READ, TOPIC, "orders"), "not known yet");
     for _ in 0..3 {
-        rights.learn(READ, TOPIC, ["orders", "others"]).await;
+        rights.review_access(READ, TOPIC, ["orders", "others"]).await;
         assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
     }
     assert_eq!(asked.load(Ordering::Relaxed), 3, "one review for all topics and one per name");
@@ -130,31 +134,31 @@ async fn what_kubernetes_allows_is_asked_once_and_again_now_and_then() {
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
     let rights = peer.rights(&authorizer);
     assert!(rights.stamp() != stamp);
-    rights.learn(READ, TOPIC, ["orders"]).await;
+    rights.review_access(READ, TOPIC, ["orders"]).await;
     assert!(!rights.allow(READ, TOPIC, "orders"), "the grant is revoked within a minute");
     // Non-Kubernetes principals are never reviewed, even with a ServiceAccount's name.
     let before = asked.load(Ordering::Relaxed);
     let rights = super::tests::peer(account).rights(&authorizer);
-    rights.learn(READ, TOPIC, ["orders"]).await;
+    rights.review_access(READ, TOPIC, ["orders"]).await;
     assert!(!rights.allow(READ, TOPIC, "orders"));
     assert_eq!(asked.load(Ordering::Relaxed), before);
 }
 
 /// Simulates a broker start while the API server is up or down.
-fn started(folder: &Path, answers: bool) -> (Authorizer, Arc<Kubernetes>) {
+fn started(folder: &Path, answers: bool) -> (Authorizer, Arc<RbacAuthorizer>) {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
     let reviewer = move |_: &Principal, question: &AccessReview| {
         let allowed = question.name.as_deref() == Some("orders");
         async move { answers.then_some(allowed).ok_or_else(|| "away".to_owned()) }.boxed()
     };
-    let api_server = Kubernetes::with(Arc::new(reviewer), folder);
+    let api_server = RbacAuthorizer::with(Arc::new(reviewer), folder);
     authorizer.ask_kubernetes(api_server.clone());
     (authorizer, api_server)
 }
 
 #[tokio::test]
-async fn kubernetes_is_asked_about_topics_that_a_group_finds() {
+async fn topics_matched_by_a_group_are_reviewed() {
     let folder = tempfile::tempdir().unwrap();
     let (authorizer, _api_server) = started(folder.path(), true);
     let account = Principal::user("system:serviceaccount:shop:orders");
@@ -169,13 +173,13 @@ async fn kubernetes_is_asked_about_topics_that_a_group_finds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_starts_while_the_api_server_is_away_goes_by_its_last_answers() {
+async fn saved_grants_apply_when_api_server_is_down_at_start() {
     let folder = tempfile::tempdir().unwrap();
     let account = Principal::user("system:serviceaccount:shop:orders");
     let peer = || peer(account.clone().in_groups(vec!["system:authenticated".to_owned()]));
     let (authorizer, api_server) = started(folder.path(), true);
     let rights = peer().rights(&authorizer);
-    rights.learn(READ, TOPIC, ["orders", "others"]).await;
+    rights.review_access(READ, TOPIC, ["orders", "others"]).await;
     assert!(rights.allow(READ, TOPIC, "orders"));
     let keeping = tokio::spawn(api_server.keep_fresh());
     let is_kept = || folder.path().join("last-known-rights").exists();
@@ -187,7 +191,7 @@ async fn a_broker_that_starts_while_the_api_server_is_away_goes_by_its_last_answ
     let (authorizer, _) = started(folder.path(), false);
     for _ in 0..2 {
         let rights = peer().rights(&authorizer);
-        rights.learn(READ, TOPIC, ["orders", "others"]).await;
+        rights.review_access(READ, TOPIC, ["orders", "others"]).await;
         assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
     }
 }

@@ -2,7 +2,7 @@
 //! topic id.
 
 use kafka_protocol::ResponseError;
-use milena_control::{Earlier, NewTopic, Refusal};
+use milena_control::{NewTopic, Refusal, TopicRestore};
 use milena_crds::{names, settings::Config};
 use uuid::Uuid;
 
@@ -16,19 +16,19 @@ const REPLACES: &str = "milena.topic.replaces";
 
 /// A request to restore a soft-deleted topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RestoreRequest {
     /// The id of the deleted topic.
     pub id: Uuid,
     /// The topic that it replaces.
     pub replaces: Option<Uuid>,
 }
 
-impl Wanted {
+impl RestoreRequest {
     /// Parses the restore request in a topic's config. Returns `None` for an ordinary new topic.
     ///
     /// # Errors
     /// INVALID_CONFIG if an id is invalid, or INVALID_REQUEST if the request sets anything besides the ids.
-    pub fn of(asked: &TopicRequest) -> Result<Option<Wanted>, Refusal> {
+    pub fn of(asked: &TopicRequest) -> Result<Option<RestoreRequest>, Refusal> {
         let read = |name: &str| read_id(&asked.config, name);
         let Some(id) = read(ID)? else { return Ok(None) };
         let has_more = asked.config.keys().any(|name| name != ID && name != REPLACES);
@@ -37,7 +37,7 @@ impl Wanted {
             let message = "A restored topic keeps its partitions, replicas and config. Specify only its id.";
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
-        Ok(Some(Wanted { id, replaces: read(REPLACES)? }))
+        Ok(Some(RestoreRequest { id, replaces: read(REPLACES)? }))
     }
 
     /// Returns the name of the deleted topic, or `None` if it is not restorable.
@@ -87,7 +87,7 @@ impl Wanted {
             assignment: Default::default(),
             config: topic.spec.config.clone(),
             mirrored: None,
-            earlier: Some(Earlier {
+            earlier: Some(TopicRestore {
                 id: self.id,
                 replaces: self.replaces,
                 object: (topic.name() == name).then(|| topic.object.clone()),
@@ -100,7 +100,8 @@ impl Wanted {
 fn read_id(config: &Config, name: &str) -> Result<Option<Uuid>, Refusal> {
     let Some(text) = config.get(name).map(|value| value.as_str().trim()) else { return Ok(None) };
     let id = Uuid::parse_str(text).ok().or_else(|| milena_storage::ids::decode(text));
-    let wrong = || Refusal::new(ResponseError::InvalidConfig, format!("{name} is not a valid topic id: {text}"));
+    let wrong =
+        || Refusal::new(ResponseError::InvalidConfig, format!("{name} is not a valid topic id: {text}"));
     id.map(Some).ok_or_else(wrong)
 }
 
@@ -114,15 +115,18 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_comes_back_with_nothing_but_its_id() {
+    fn restore_request_may_contain_only_ids() {
         let id = Uuid::from_u128(7);
-        assert_eq!(Wanted::of(&asked(&[("retention.ms", "1")])).unwrap(), None);
+        assert_eq!(RestoreRequest::of(&asked(&[("retention.ms", "1")])).unwrap(), None);
         let text = id.to_string();
-        assert_eq!(Wanted::of(&asked(&[(ID, &text)])).unwrap(), Some(Wanted { id, replaces: None }));
+        assert_eq!(
+            RestoreRequest::of(&asked(&[(ID, &text)])).unwrap(),
+            Some(RestoreRequest { id, replaces: None })
+        );
         let kafkas = milena_storage::ids::encode(id);
-        let both = Wanted::of(&asked(&[(ID, &kafkas), (REPLACES, &text)])).unwrap();
-        assert_eq!(both, Some(Wanted { id, replaces: Some(id) }));
-        let refused = |asked: &TopicRequest| Wanted::of(asked).unwrap_err().code;
+        let both = RestoreRequest::of(&asked(&[(ID, &kafkas), (REPLACES, &text)])).unwrap();
+        assert_eq!(both, Some(RestoreRequest { id, replaces: Some(id) }));
+        let refused = |asked: &TopicRequest| RestoreRequest::of(asked).unwrap_err().code;
         assert_eq!(refused(&asked(&[(ID, "x")])), ResponseError::InvalidConfig);
         assert_eq!(refused(&asked(&[(ID, &text), ("retention.ms", "1")])), ResponseError::InvalidRequest);
         let more = TopicRequest { partitions: Some(3), ..asked(&[(ID, &text)]) };

@@ -15,11 +15,11 @@ use super::{Peers, frame, frame::Frames, identity::encrypts, probe::reach};
 
 /// Idle connections to other brokers.
 #[derive(Default)]
-pub struct Callers(Mutex<HashMap<i32, Vec<Caller>>>);
+pub struct ConnectionPool(Mutex<HashMap<i32, Vec<PeerClient>>>);
 
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
-pub enum Unanswered {
+pub enum PeerRequestError {
     /// Nothing was sent.
     #[error("the broker cannot be reached: {0}")]
     NotSent(io::Error),
@@ -39,9 +39,9 @@ impl Peers {
         version: i16,
         request: &R,
         patience: Duration,
-    ) -> Result<R::Response, Unanswered> {
+    ) -> Result<R::Response, PeerRequestError> {
         let mut caller = self.caller(other).await?;
-        let answer = caller.ask(version, request, patience).await.map_err(Unanswered::Lost)?;
+        let answer = caller.ask(version, request, patience).await.map_err(PeerRequestError::Lost)?;
         self.callers.0.lock().entry(other).or_default().push(caller);
         Ok(answer)
     }
@@ -50,27 +50,32 @@ impl Peers {
     ///
     /// # Errors
     /// The broker is unreachable or did not respond.
-    pub async fn ask_frame(&self, other: i32, frame: Bytes, patience: Duration) -> Result<Bytes, Unanswered> {
+    pub async fn ask_frame(
+        &self,
+        other: i32,
+        frame: Bytes,
+        patience: Duration,
+    ) -> Result<Bytes, PeerRequestError> {
         let mut caller = self.caller(other).await?;
-        let answer = caller.exchange(frame, patience).await.map_err(Unanswered::Lost)?;
+        let answer = caller.exchange(frame, patience).await.map_err(PeerRequestError::Lost)?;
         self.callers.0.lock().entry(other).or_default().push(caller);
         Ok(answer)
     }
 
-    async fn caller(&self, other: i32) -> Result<Caller, Unanswered> {
+    async fn caller(&self, other: i32) -> Result<PeerClient, PeerRequestError> {
         match self.callers.idle(self, other) {
             Some(caller) => Ok(caller),
-            None => Caller::reach(self, other).await.map_err(Unanswered::NotSent),
+            None => PeerClient::reach(self, other).await.map_err(PeerRequestError::NotSent),
         }
     }
 }
 
-impl Callers {
-    fn idle(&self, peers: &Peers, other: i32) -> Option<Caller> {
+impl ConnectionPool {
+    fn idle(&self, peers: &Peers, other: i32) -> Option<PeerClient> {
         let encrypts = encrypts(peers);
         let mut callers = self.0.lock();
         let idle = callers.get_mut(&other)?;
-        idle.retain(|Caller { connection, .. }| {
+        idle.retain(|PeerClient { connection, .. }| {
             !connection.is_closed() && (connection.is_encrypted() || !encrypts)
         });
         idle.pop()
@@ -78,20 +83,20 @@ impl Callers {
 }
 
 /// A connection that carries one request at a time.
-struct Caller {
+struct PeerClient {
     connection: Connection,
     frames: Frames,
     name: StrBytes,
     correlation_id: i32,
 }
 
-impl Caller {
+impl PeerClient {
     /// Connects to a broker.
     ///
     /// # Errors
     /// The other broker cannot be reached: nothing was sent.
-    async fn reach(peers: &Peers, other: i32) -> io::Result<Caller> {
-        Ok(Caller {
+    async fn reach(peers: &Peers, other: i32) -> io::Result<PeerClient> {
+        Ok(PeerClient {
             connection: reach(peers, other).await?,
             frames: Frames::new(peers.node.config().max_frame_bytes),
             name: StrBytes::from_string(format!("broker-{}", peers.node.id)),
@@ -121,7 +126,10 @@ impl Caller {
         let mut answer = self.exchange(bytes.freeze(), patience).await?;
         let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
         if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "response has an unexpected correlation id"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "response has an unexpected correlation id",
+            ));
         }
         R::Response::decode(&mut answer, version).map_err(io::Error::other)
     }

@@ -8,7 +8,7 @@ use crate::metrics::Crossing;
 
 /// Zone information derived from a metadata image.
 #[derive(Debug, Default)]
-pub struct Geography {
+pub struct ZoneLayout {
     /// Zones of clients.
     pub clients: Arc<ClientZones>,
     /// Zone of this broker.
@@ -17,11 +17,11 @@ pub struct Geography {
     pub with_brokers: Vec<Arc<str>>,
 }
 
-impl Geography {
+impl ZoneLayout {
     /// Derives the zones from the perspective of `broker`.
-    pub fn of(image: &ClusterImage, broker: i32) -> Geography {
+    pub fn of(image: &ClusterImage, broker: i32) -> ZoneLayout {
         let racks: BTreeSet<&Arc<str>> = image.brokers.values().filter_map(|one| one.rack.as_ref()).collect();
-        Geography {
+        ZoneLayout {
             clients: image.zones.clone(),
             own: image.brokers.get(&broker).and_then(|own| own.rack.clone()),
             with_brokers: racks.into_iter().cloned().collect(),

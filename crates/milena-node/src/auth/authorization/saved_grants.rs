@@ -16,15 +16,15 @@ use tracing::warn;
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The saved grants of all users.
-pub struct Memory {
+pub struct SavedGrantsFile {
     file: PathBuf,
     answers: Mutex<SavedGrants>,
     is_new: AtomicBool,
 }
 
-impl Memory {
+impl SavedGrantsFile {
     /// Loads the grants from `file`.
-    pub fn of(file: PathBuf) -> Memory {
+    pub fn of(file: PathBuf) -> SavedGrantsFile {
         let kept = private_file::read(&file, MAX_BYTES).and_then(|found| {
             let kept: Option<Vec<SavedGrant>> =
                 found.map(|found| serde_json::from_slice(&found)).transpose()?;
@@ -35,7 +35,7 @@ impl Memory {
             Vec::new()
         });
         let answers = Mutex::new(kept.into_iter().collect());
-        Memory { file, answers, is_new: AtomicBool::new(false) }
+        SavedGrantsFile { file, answers, is_new: AtomicBool::new(false) }
     }
 
     /// Returns whether the last review allowed this access.

@@ -31,7 +31,10 @@ pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Opti
         return Ok(Some(Annotations::new()));
     }
     if assignment.0.first_key_value().is_none_or(|(first, _)| *first != now) {
-        return refuse(format!("Topic '{}' now has {now} partition(s), which does not match the assignment.", topic.topic_name()));
+        return refuse(format!(
+            "Topic '{}' now has {now} partition(s), which does not match the assignment.",
+            topic.topic_name()
+        ));
     }
     all.0.extend(assignment.0.clone());
     let own = own_replicas(topic, assignment, topic.spec.replicas);

@@ -13,19 +13,19 @@ use super::health::Health;
 
 /// Minimum number of silent followers. With fewer, the leader cannot tell which side of a network partition
 /// is isolated.
-const FEWEST: usize = 2;
+const MIN_SILENT_FOLLOWERS: usize = 2;
 /// Ticks for which the request stays up unconditionally, so that the other brokers see it before it is
 /// withdrawn.
-const ASKS: u32 = 20;
+const REQUEST_TICKS: u32 = 20;
 /// Ticks for which silent followers stay in the ISR, because the election needs them there.
-const WAITS: u32 = 4;
+const KEEP_IN_ISR_TICKS: u32 = 4;
 /// Minimum ticks before the next request, unless a follower is heard meanwhile. Otherwise mutually isolated
 /// brokers would pass leadership around.
-const RESTS: u32 = 120;
+const COOLDOWN_TICKS: u32 = 120;
 
 /// Whether a leader hears from its in-sync followers whose Leases are current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum Reachability {
     /// At least one follower is reachable.
     One,
     /// No follower is reachable, and there are enough of them to conclude that this broker is isolated.
@@ -36,91 +36,92 @@ pub enum Heard {
 
 /// Decides whether this broker asks to give up all leadership.
 #[derive(Debug, Default)]
-pub struct Relief {
+pub struct IsolationDetector {
     /// Ticks since the request began.
     rounds: Option<u32>,
     asks: watch::Sender<bool>,
 }
 
-impl Relief {
+impl IsolationDetector {
     /// Creates the state. `asks` publishes whether the request is up.
-    pub fn new(asks: watch::Sender<bool>) -> Relief {
-        Relief { rounds: None, asks }
+    pub fn new(asks: watch::Sender<bool>) -> IsolationDetector {
+        IsolationDetector { rounds: None, asks }
     }
 
     /// Advances by one tick. Returns whether silent followers should stay in the ISR for now.
-    pub fn count_round(&mut self, listen: impl FnOnce() -> Heard) -> bool {
+    pub fn count_round(&mut self, listen: impl FnOnce() -> Reachability) -> bool {
         self.rounds = match self.rounds {
-            Some(rounds) if rounds < ASKS => Some(rounds + 1),
+            Some(rounds) if rounds < REQUEST_TICKS => Some(rounds + 1),
             rounds => match (listen(), rounds) {
-                (Heard::One, _) => None,
-                (_, Some(rounds)) if rounds < ASKS + RESTS => Some(rounds + 1),
-                (hears, _) => (hears == Heard::Nothing).then_some(0),
+                (Reachability::One, _) => None,
+                (_, Some(rounds)) if rounds < REQUEST_TICKS + COOLDOWN_TICKS => Some(rounds + 1),
+                (hears, _) => (hears == Reachability::Nothing).then_some(0),
             },
         };
-        let asks = self.rounds.is_some_and(|rounds| rounds < ASKS);
+        let asks = self.rounds.is_some_and(|rounds| rounds < REQUEST_TICKS);
         self.asks.send_if_modified(|before| std::mem::replace(before, asks) != asks);
         match self.rounds {
             Some(0) => warn!("no follower is reachable; giving up leadership"),
-            Some(ASKS) => info!("accepting leadership again"),
+            Some(REQUEST_TICKS) => info!("accepting leadership again"),
             _ => {}
         }
-        self.rounds.is_some_and(|rounds| rounds < WAITS)
+        self.rounds.is_some_and(|rounds| rounds < KEEP_IN_ISR_TICKS)
     }
 }
 
 /// Returns whether the in-sync followers of led partitions are reachable.
-pub fn followers_heard(view: &View, health: &Health, me: i32) -> Heard {
+pub fn followers_heard(view: &View, health: &Health, me: i32) -> Reachability {
     let mut silent = BTreeSet::new();
     for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
         let key = partition.key();
         for member in partition.state().isr.iter().filter(|member| member.broker != me) {
-            match health.belief(member.broker, &key) {
+            match health.peer_health(member.broker, &key) {
                 PeerHealth::Silent { .. } => silent.insert(member.broker),
-                PeerHealth::Well => return Heard::One,
-                PeerHealth::Dead => return Heard::Unclear,
+                PeerHealth::Well => return Reachability::One,
+                PeerHealth::Dead => return Reachability::Unclear,
             };
         }
     }
-    if silent.len() >= FEWEST { Heard::Nothing } else { Heard::Unclear }
+    if silent.len() >= MIN_SILENT_FOLLOWERS { Reachability::Nothing } else { Reachability::Unclear }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn relief() -> (Relief, watch::Receiver<bool>) {
+    fn relief() -> (IsolationDetector, watch::Receiver<bool>) {
         let (asks, asked) = watch::channel(false);
-        (Relief::new(asks), asked)
+        (IsolationDetector::new(asks), asked)
     }
 
     #[test]
-    fn it_asks_for_a_while_and_then_rests() {
+    fn request_to_give_up_leadership_has_a_cooldown() {
         let (mut relief, asked) = relief();
-        assert!(!relief.count_round(|| Heard::Unclear));
+        assert!(!relief.count_round(|| Reachability::Unclear));
         assert!(!*asked.borrow());
-        let waits: u32 =
-            (0..ASKS).map(|_| u32::from(relief.count_round(|| Heard::Nothing) && *asked.borrow())).sum();
-        assert_eq!(waits, WAITS);
+        let waits: u32 = (0..REQUEST_TICKS)
+            .map(|_| u32::from(relief.count_round(|| Reachability::Nothing) && *asked.borrow()))
+            .sum();
+        assert_eq!(waits, KEEP_IN_ISR_TICKS);
         assert!(*asked.borrow());
-        for _ in 0..=RESTS {
-            assert!(!relief.count_round(|| Heard::Nothing), "others are not waited for");
+        for _ in 0..=COOLDOWN_TICKS {
+            assert!(!relief.count_round(|| Reachability::Nothing), "others are not waited for");
             assert!(!*asked.borrow());
         }
-        assert!(relief.count_round(|| Heard::Nothing) && *asked.borrow(), "asks again");
+        assert!(relief.count_round(|| Reachability::Nothing) && *asked.borrow(), "asks again");
     }
 
     #[test]
     fn a_leader_that_has_heard_a_follower_since_asks_again_at_once() {
         let (mut relief, asked) = relief();
-        relief.count_round(|| Heard::Nothing);
-        for _ in 0..ASKS {
+        relief.count_round(|| Reachability::Nothing);
+        for _ in 0..REQUEST_TICKS {
             assert!(*asked.borrow(), "whatever it hears meanwhile");
-            relief.count_round(|| Heard::One);
+            relief.count_round(|| Reachability::One);
         }
-        relief.count_round(|| Heard::Unclear);
-        relief.count_round(|| Heard::One);
+        relief.count_round(|| Reachability::Unclear);
+        relief.count_round(|| Reachability::One);
         assert!(!*asked.borrow());
-        assert!(relief.count_round(|| Heard::Nothing) && *asked.borrow());
+        assert!(relief.count_round(|| Reachability::Nothing) && *asked.borrow());
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_control::embedded::kafka::quorum;
 use milena_control_kubernetes::memory::{Home, Memory};
 use milena_crds::partition::{Generation, Member};
-use milena_node::peers::{wire, wire::PartitionAnswer};
+use milena_node::peers::{wire, wire::PartitionResponse};
 use milena_protocol::{FramePiece, Records};
 
 /// Decodes an inter-broker message, whose type the first byte selects, and checks that it re-encodes to the
@@ -27,8 +27,8 @@ pub fn exchange(input: &[u8]) {
         1 => drop(wire::Welcome::decode(frame)),
         2 => {
             let member = Member { broker: 1, generation: Generation::default() };
-            if let Ok(asks) = wire::decode_asks(frame.clone(), member) {
-                let mut written = wire::Asks::default();
+            if let Ok(asks) = wire::decode_requests(frame.clone(), member) {
+                let mut written = wire::RequestFrame::default();
                 asks.iter().for_each(|(slot, ask)| written.push(*slot, ask));
                 assert!(
                     asks.is_empty() || frame.starts_with(&written.take_frame()),
@@ -37,7 +37,7 @@ pub fn exchange(input: &[u8]) {
             }
         }
         _ => {
-            if let Ok(told) = wire::decode_answers(frame.clone()) {
+            if let Ok(told) = wire::decode_responses(frame.clone()) {
                 let written = written(told);
                 assert!(written.is_empty() || frame.starts_with(&written), "responses do not round-trip");
             }
@@ -46,12 +46,12 @@ pub fn exchange(input: &[u8]) {
 }
 
 /// Encodes the responses without the length prefix. Returns no bytes if they exceed one frame.
-fn written(all: Vec<PartitionAnswer<Bytes>>) -> Vec<u8> {
-    let placed = all.into_iter().map(|PartitionAnswer { slot, leader_epoch, offset, answer, records }| {
+fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
+    let placed = all.into_iter().map(|PartitionResponse { slot, leader_epoch, offset, answer, records }| {
         let records = Records::Memory(records);
-        PartitionAnswer { slot, leader_epoch, offset, answer, records }
+        PartitionResponse { slot, leader_epoch, offset, answer, records }
     });
-    let Ok(mut frame) = wire::encode_answers(placed.collect()) else { return Vec::new() };
+    let Ok(mut frame) = wire::encode_responses(placed.collect()) else { return Vec::new() };
     let mut bytes = Vec::new();
     while let Some(FramePiece::Memory(piece)) = frame.pop_piece() {
         bytes.extend_from_slice(&piece);

@@ -2,7 +2,7 @@
 
 use std::{fs::OpenOptions, io, io::IsTerminal, path::Path};
 
-use milena_node::trail::TARGET;
+use milena_node::audit::TARGET;
 use milena_telemetry::levels::{self, Aliases};
 use tracing::Subscriber;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};

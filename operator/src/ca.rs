@@ -14,7 +14,7 @@ use crate::secrets::{Component, Secrets, Wanted, text};
 /// in the Secret is unusable and how to fix it.
 pub async fn keep(context: &Context, cluster: &Owner, now: i64) -> Result<Result<Authority, String>, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
-    let name = names::authority_secret(&cluster.cluster);
+    let name = names::ca_secret(&cluster.cluster);
     let found = secrets.get(&name).await?;
     let wanted = |authority: &Authority| Wanted {
         name: &name,
@@ -49,7 +49,7 @@ enum Verdict {
 /// Decides what to do with the CA Secret. Has no side effects other than drawing random numbers.
 fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<Verdict, Error> {
     let Some(found) = found else {
-        let made = Authority::generate(&names::authority_secret(&cluster.cluster), now);
+        let made = Authority::generate(&names::ca_secret(&cluster.cluster), now);
         return Ok(made.map_or_else(|error| Verdict::Unusable(error.to_string()), Verdict::Make));
     };
     let is_ours = cluster.claim(found, Component::Authority) != Claim::Foreign;

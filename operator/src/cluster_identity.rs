@@ -76,7 +76,7 @@ pub async fn set_owners_of_secrets(
     let reference = owner(name, &cluster.uid().unwrap_or_default());
     let owner = Owner { namespace: namespace.clone(), cluster: name.clone(), reference };
     let kind = ApiResource::erase::<Secret>(&());
-    for secret in [names::authority_secret(name), names::credentials_secret(name)] {
+    for secret in [names::ca_secret(name), names::credentials_secret(name)] {
         let Some(has) = handle.state().secrets.get(&secret).map(|known| known.owner.clone()) else {
             continue;
         };
@@ -102,7 +102,7 @@ pub async fn settle_secrets(handle: &Handle, context: &Context, volumes_go: bool
     let (namespace, cluster) = &handle.name;
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let made = format!("{}={cluster},{}={MANAGER}", names::CLUSTER, names::MANAGED_BY);
-    let lasting = [names::authority_secret(cluster), names::credentials_secret(cluster)];
+    let lasting = [names::ca_secret(cluster), names::credentials_secret(cluster)];
     for secret in within(api.list_metadata(&ListParams::default().labels(&made))).await? {
         let name = secret.name_any();
         let is_lasting = lasting.contains(&name);

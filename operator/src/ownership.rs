@@ -79,7 +79,7 @@ pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
                     || number.is_some_and(|broker| name == names::broker_service(cluster, broker))
             }
             "endpointslices" => label(object, SLICE_MANAGED_BY) == Some(MANAGER),
-            "configmaps" => name == names::authority_config_map(cluster),
+            "configmaps" => name == names::ca_config_map(cluster),
             "secrets" => name == names::listeners_secret(cluster),
             "leases" => names::broker_of_lease(cluster, name).is_some(),
             "kafkapartitions" => name == members::object_name(cluster),

@@ -249,7 +249,7 @@ async fn refresh_authority(
     observed: &Observed,
     memory: &mut Memory,
 ) -> Result<(), Error> {
-    let known = observed.secrets.get(&names::authority_secret(&cluster.cluster));
+    let known = observed.secrets.get(&names::ca_secret(&cluster.cluster));
     let version = known.map(|known| known.version.clone()).unwrap_or_default();
     if memory.authority.as_ref().is_some_and(|(before, read, _)| *before == version && read.elapsed() < LATER)
     {

@@ -158,7 +158,7 @@ def test_yesterday_and_a_copy_that_harms_nothing(start_broker, admin_of, urls, t
 
     (tmp_path / "copy/notes.txt").write_text("of somebody")
     assert "--yes" in milena("backup", "delete", urls("copy"), check=False).stderr
-    assert "no copy" in milena("backup", "delete", urls("production"), "--yes", check=False).stderr
+    assert "not a copy" in milena("backup", "delete", urls("production"), "--yes", check=False).stderr
     milena("backup", "delete", urls("copy"), "--yes")
     assert os.listdir(tmp_path / "copy") == ["notes.txt"]
     assert files(tmp_path / "production") == before
@@ -183,9 +183,9 @@ def test_a_prefix_is_one_clusters_and_mistakes_are_named(start_broker, admin_of,
     for arguments, says in [
         (origin, "--object-storage"),
         (["--object-storage", "records/prefix"], "s3://bucket/prefix"),
-        (["--object-storage", urls("first/within"), *origin], "a prefix beside that one"),
-        ([*own, "--restore-from", urls("first/catalog")], "no cluster has written a moment"),
-        ([*own, *origin, "--moment", "2001-01-01T00:00:00Z"], "the first moment in"),
+        (["--object-storage", urls("first/within"), *origin], "needs a separate prefix"),
+        ([*own, "--restore-from", urls("first/catalog")], "no cluster has written a restore point"),
+        ([*own, *origin, "--restore-point", "2001-01-01T00:00:00Z"], "the first restore point in"),
         ([*own, *origin, "--topics", "order"], "no topic is named order "),
     ]:
         assert says in refusal(*arguments)

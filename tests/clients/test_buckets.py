@@ -54,7 +54,7 @@ LASTING = {
     "501": (refusal(501, "NotImplemented", lambda request: request.is_conditional), "does not implement"),
     "503": (PASSING["503"], "SlowDown"),
     "gone": (buckets.reset, "Unavailable"),
-    "hangs": (None, "no answer within"),
+    "hangs": (None, "no response within"),
 }
 
 
@@ -265,7 +265,7 @@ def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_o
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("ignores conditions")
+    broker.says("ignores write preconditions")
     assert {path.rpartition("/")[2] for method, path in proxy.requests if method != "GET"} == {"cluster.json"}
 
 
@@ -292,7 +292,7 @@ def test_a_server_that_rejects_quoted_etags_and_ignores_others_gets_no_records(p
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("ignores conditions")
+    broker.says("ignores write preconditions")
     assert not any(path.endswith(".segment") for _, path in proxy.requests)
 
 
@@ -351,7 +351,7 @@ def test_a_server_behind_https_is_believed_once_the_secret_has_its_authority(pro
     broker = tiered("", "--object-storage-credentials", str(secret))
     admin, records = admin_of(broker), large(18)
     produce_one_segment(admin, "orders", records)
-    broker.says("the server's certificate is not believed", "ca.crt")
+    broker.says("the server's certificate is not trusted", "ca.crt")
     assert not (server.root / "data" / buckets.BUCKET / name).exists()
 
     (tmp_path / "ca.crt").write_text(server.authority.read_text())
@@ -366,7 +366,7 @@ def test_a_server_behind_https_is_believed_once_the_secret_has_its_authority(pro
 @pytest.mark.parametrize(
     ("proxy", "endpoint", "authority", "says"),
     [
-        (SecureMinio, "https://127.0.0.1", None, "the server's certificate is not believed"),
+        (SecureMinio, "https://127.0.0.1", None, "the server's certificate is not trusted"),
         (SecureMinio, "https://localhost", "authority.crt", "the server's certificate is for other names"),
         (SecureMinio, "https://127.0.0.1", "nowhere.crt", "cannot read AWS_CA_BUNDLE"),
         (SecureMinio, "https://127.0.0.1", "authority.key", "ca.crt: "),

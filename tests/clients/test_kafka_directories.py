@@ -366,7 +366,7 @@ def test_a_directory_without_metadata(kafka, start_broker, admin_of):
     tools.abort_transaction(milena.bootstrap, "payments", partition, offset)
     payments(admin, paid)
     assert admin.committed("readers", "orders", 1) == 42
-    milena.says("with default settings")
+    milena.says("with default configs")
 
 
 @pytest.mark.long

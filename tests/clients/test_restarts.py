@@ -38,7 +38,7 @@ def read_by(members, admin, topic, prefix):
 
 
 def rebalances(broker):
-    return len(re.findall("rebalancing: |shared out anew", broker.output()))
+    return len(re.findall("rebalancing: |computed a new group assignment", broker.output()))
 
 
 @pytest.mark.own_broker

@@ -74,7 +74,7 @@ def test_there_are_no_delegation_tokens(tool):
         *["acls", "--bootstrap-server", tool.broker.bootstrap, "--add", "--allow-principal", "User:alice"],
         *["--operation", "Describe", *token],
     )
-    assert refused.returncode and "There are no delegation tokens here" in refused.stdout + refused.stderr
+    assert refused.returncode and "ACLs for delegation tokens are not supported" in refused.stdout + refused.stderr
     assert tool("acls", "--list", *token).strip() == tool("acls", "--list", "--user-principal", "User:a").strip() == ""
 
 

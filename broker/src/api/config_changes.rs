@@ -13,7 +13,7 @@ use milena_crds::{
     },
 };
 use milena_mirror_io::{Mirrors, TopicProxy};
-use milena_node::trail::{object_of_brokers, shown};
+use milena_node::audit::{broker_object_name, shown};
 
 use super::{
     Call, broker_loggers,
@@ -151,7 +151,7 @@ pub async fn apply_to_brokers(
     }
     let one = (scope == Scope::OneBroker).then_some(call.node.id);
     call.node.control.alter_brokers(one, changes.clone()).await?;
-    call.audit_change(AclOperation::AlterConfigs, object_of_brokers(one), Some(shown(&changes)));
+    call.audit_change(AclOperation::AlterConfigs, broker_object_name(one), Some(shown(&changes)));
     let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
         let layers = call.node.config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };

@@ -14,7 +14,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
 use milena_crds::moves::Moves;
 use milena_mirror_io::{Mirrors, TopicProxy};
-use milena_node::{assignments, auth::rights::unauthorized, topics, trail::is_made};
+use milena_node::{assignments, audit::is_change_stored, auth::authorization::unauthorized, topics};
 
 use super::{Call, create_topics::ids, request_wait};
 
@@ -59,7 +59,7 @@ async fn grow(
         None => Moves::default(),
         Some(all) => {
             let all = all.iter().map(|one| ids(&one.broker_ids)).collect();
-            assignments::of_growth(&view.image, topic, asked.count, all)?
+            assignments::check_added_partitions(&view.image, topic, asked.count, all)?
         }
     };
     if validate_only {
@@ -73,7 +73,7 @@ async fn grow(
         Some(passage) => passage.grow(asked.count, false).await,
         None => topics::grow(&call.node, topic, asked.count, assignment, wait).await,
     };
-    if is_made(&grown) {
+    if is_change_stored(&grown) {
         let change = format!("{} partitions", asked.count);
         call.audit_change(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));
     }

@@ -23,10 +23,10 @@ use milena_crds::{
 };
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
-    auth::rights::unauthorized,
+    audit::is_change_stored,
+    auth::authorization::unauthorized,
     topics,
-    topics::{TopicRequest, earlier::Wanted},
-    trail::is_made,
+    topics::{TopicRequest, restore::RestoreRequest},
 };
 
 use super::{Call, describe_configs, request_wait};
@@ -111,7 +111,7 @@ pub async fn create(
     let asked = asked(topic)?;
     // The topic may just have been deleted. Without the control plane, the last known state is the best response.
     let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
-    let checked = match Wanted::of(&asked)? {
+    let checked = match RestoreRequest::of(&asked)? {
         None => match TopicProxy::open(mirrors, &asked.name, wait).await? {
             Some(passage) => return create_at_source(call, &passage, (topic, asked), validate_only).await,
             None => topics::check_new(&call.node, asked)?,
@@ -123,7 +123,7 @@ pub async fn create(
     }
     call.record_partition_mutations(checked.partitions)?;
     let made = topics::create(&call.node, checked.clone(), wait).await;
-    if is_made(&made) {
+    if is_change_stored(&made) {
         let change = format!("{} partitions", checked.partitions);
         call.audit_change(operation, format_args!("topic/{}", checked.name), Some(change));
     }
@@ -153,7 +153,7 @@ async fn create_at_source(
 
 /// Authorizes and validates restoring a soft-deleted topic. A new name needs Read on the old one, because it
 /// exposes the records. Replacing an existing topic needs Delete.
-async fn check_restore(call: &Call, name: &str, wanted: Wanted) -> Result<NewTopic, Refusal> {
+async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;
     let former = wanted.former_name(&call.node).ok_or_else(|| wanted.missing())?;

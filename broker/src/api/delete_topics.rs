@@ -12,7 +12,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{Refusal, Scope};
 use milena_mirror_io::{Mirrors, TopicProxy};
-use milena_node::{auth::rights::unauthorized, topics, trail::is_made};
+use milena_node::{audit::is_change_stored, auth::authorization::unauthorized, topics};
 use uuid::Uuid;
 
 use super::{Call, metadata::topic_name, request_wait};
@@ -83,7 +83,7 @@ async fn one(
         Ok(None) => topics::delete(&call.node, topic.id, wait).await,
         Err(refusal) => return refused(answer, refusal),
     };
-    if is_made(&deleted) {
+    if is_change_stored(&deleted) {
         call.audit_change(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
     }
     match deleted {

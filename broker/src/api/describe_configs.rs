@@ -34,7 +34,7 @@ use milena_crds::{
         BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, Source, TOPIC_SETTINGS, Update,
     },
 };
-use milena_node::{auth::rights::unauthorized, coordinators::Coordinators};
+use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
 use milena_share_io::Queues;
 
 use super::{Call, broker_identity, broker_loggers, memory::ENTRY_BYTES};

@@ -9,7 +9,7 @@ use milena_coordinators::{
     groups::{Error, consumer::Refusal},
     share_state::SharePartitionKey,
 };
-use milena_node::coordinators::{Coordinators, SHARE_PARTITIONS_AT_A_TIME, log_ends};
+use milena_node::coordinators::{Coordinators, MAX_CONCURRENT_SHARE_REQUESTS, log_ends};
 use milena_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request::{
@@ -117,7 +117,8 @@ async fn find_offsets(
         let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition };
         asking.push(async move { ((topic_id, partition), coordinators.summarize_share_state(&key).await) });
     }
-    let summaries: Vec<_> = stream::iter(asking).buffer_unordered(SHARE_PARTITIONS_AT_A_TIME).collect().await;
+    let summaries: Vec<_> =
+        stream::iter(asking).buffer_unordered(MAX_CONCURRENT_SHARE_REQUESTS).collect().await;
     let ends = log_ends(coordinators, wanted.values()).await;
     let mut found = HashMap::with_capacity(summaries.len());
     for (key, summary) in summaries {

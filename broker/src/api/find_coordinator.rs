@@ -12,7 +12,7 @@ use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::Refusal;
 use milena_coordinators::{groups::partition_for, share_state::SharePartitionKey};
 use milena_node::{
-    auth::rights::unauthorized,
+    auth::authorization::unauthorized,
     coordinators::KINDS,
     peers::{Peers, wait_for_next_leader},
     topics,

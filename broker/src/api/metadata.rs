@@ -166,7 +166,7 @@ async fn create_missing(
         {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
-        let made = match TopicProxy::open(mirrors, name, topics::BY_THE_WAY).await {
+        let made = match TopicProxy::open(mirrors, name, topics::AUTO_CREATE_TIMEOUT).await {
             Ok(Some(passage)) => passage.ensure().await,
             Ok(None) => topics::ensure(&call.node, name).await,
             Err(refusal) => Err(refusal),

@@ -11,7 +11,7 @@ use milena_internal::{Member, Request, lag, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
-    coordinators::answer_on_lag,
+    coordinators::handle_lag_request,
     peers::{
         frame::Frames,
         identity::{Proven, receive, until_replaced},
@@ -147,7 +147,7 @@ async fn serve_member(
             Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
             Member::Operator if lag::is_request(&frame) => {
                 let question = lag::Request::decode(&frame).map_err(invalid)?;
-                let answer = Box::pin(answer_on_lag(&broker.coordinators, question)).await;
+                let answer = Box::pin(handle_lag_request(&broker.coordinators, question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
             }
             Member::Operator => answer_operator(&connection, &frame, &broker).await?,

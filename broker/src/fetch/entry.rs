@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_node::auth::rights::Rights;
+use milena_node::auth::authorization::Rights;
 use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use milena_node::auth::rights::{Rights, Stamp};
+use milena_node::auth::authorization::{Rights, Stamp};
 use milena_protocol::Records;
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
 

@@ -8,10 +8,10 @@ use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{settings, settings::Scope};
 use milena_node::{
     assignments,
+    audit::{broker_object_name, is_change_stored, shown},
     node::Node,
     topics,
     topics::TopicRequest,
-    trail::{is_made, object_of_brokers, shown},
 };
 use milena_zookeeper::{Assignment, ClusterChange, Code, Config};
 use tracing::info;
@@ -43,7 +43,7 @@ impl Caller<'_> {
         name: &str,
         partitions: Option<&Assignment>,
     ) -> Result<(), Refusal> {
-        if is_made(&done) {
+        if is_change_stored(&done) {
             let change = partitions.map(|partitions| format!("{} partitions", partitions.len()));
             self.changed(operation, format_args!("topic/{name}"), change);
         }
@@ -120,7 +120,7 @@ async fn grow_topic(by: Caller<'_>, name: &str, assignment: &Assignment) -> Resu
     let count = i32::try_from(assignment.len()).unwrap_or(i32::MAX);
     topics::check_growth(topic, count)?;
     let new = assignment.range(topic.partition_count()..).map(|(_, replicas)| replicas.clone()).collect();
-    let new = assignments::of_growth(&view.image, topic, count, new)?;
+    let new = assignments::check_added_partitions(&view.image, topic, count, new)?;
     let grown = topics::grow(node, topic, count, new, WAIT).await;
     by.changed_topic(grown, AclOperation::Alter, name, Some(assignment))
 }
@@ -170,7 +170,7 @@ async fn configure_brokers(by: Caller<'_>, id: Option<i32>, config: &Config) -> 
         return Ok(());
     }
     node.control.alter_brokers(id, changes.clone()).await?;
-    by.changed(AclOperation::AlterConfigs, object_of_brokers(id), Some(shown(&changes)));
+    by.changed(AclOperation::AlterConfigs, broker_object_name(id), Some(shown(&changes)));
     node.wait_for(WAIT, |view| (own(view) == wanted).then_some(())).await;
     Ok(())
 }

@@ -147,7 +147,7 @@ impl MinInSync {
     pub fn of(self, state: &PartitionState) -> usize {
         match self {
             MinInSync::Set(count) => count,
-            MinInSync::Usual(count) => state.usual_min_in_sync(count),
+            MinInSync::Usual(count) => state.default_min_in_sync(count),
         }
     }
 }

@@ -3,11 +3,7 @@
 
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
-use milena_crds::{
-    KafkaTopic,
-    elections::{MAX_WISHES, Wish},
-    names,
-};
+use milena_crds::{KafkaTopic, names, elections::{MAX_ELECTIONS, ElectionRequest}};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -18,12 +14,12 @@ impl Topics {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if too many are pending, otherwise as for [`Topics::create`].
-    pub async fn elect(&self, id: Uuid, wishes: &[Wish]) -> Result<(), Refusal> {
+    pub async fn elect(&self, id: Uuid, wishes: &[ElectionRequest]) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let all = merge_with_pending(topic, wishes);
-            if all.len() > MAX_WISHES {
+            if all.len() > MAX_ELECTIONS {
                 let message =
-                    format!("{} elections are requested for one topic; the limit is {MAX_WISHES}", all.len());
+                    format!("{} elections are requested for one topic; the limit is {MAX_ELECTIONS}", all.len());
                 return Err(Refusal::new(ResponseError::PolicyViolation, message));
             }
             Ok(Some(Merge::Annotations(json!({ names::ELECT_LEADERS: all.join(",") }))))
@@ -34,13 +30,13 @@ impl Topics {
 
 /// Returns the new elections plus the pending elections of other partitions. Pending entries are copied
 /// verbatim, so that the operator recognizes those it has already run.
-fn merge_with_pending(topic: &KafkaTopic, wishes: &[Wish]) -> Vec<String> {
+fn merge_with_pending(topic: &KafkaTopic, wishes: &[ElectionRequest]) -> Vec<String> {
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));
     let asked: std::collections::HashSet<i32> = wishes.iter().map(|wish| wish.partition).collect();
-    let is_other = |one: &&str| one.parse::<Wish>().is_ok_and(|wish| !asked.contains(&wish.partition));
+    let is_other = |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| !asked.contains(&wish.partition));
     let others = before.into_iter().flat_map(|text| text.split(',')).filter(is_other).map(str::to_owned);
-    wishes.iter().map(Wish::to_string).chain(others).collect()
+    wishes.iter().map(ElectionRequest::to_string).chain(others).collect()
 }
 
 #[cfg(test)]

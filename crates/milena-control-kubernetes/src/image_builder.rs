@@ -19,7 +19,7 @@ use milena_controller::{
 };
 use milena_crds::{
     KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, mirror::MIRRORS_KEY, names,
-    restore::Declared, topic::requests::Remembers as _,
+    restore::DeclaredRestore, topic::requests::HasCompletedRequests as _,
 };
 use milena_internal::{Endpoint, introduction::members, read_operator};
 use parking_lot::RwLock;
@@ -280,7 +280,7 @@ impl ImageBuilder {
         self.assembler.set_settings(Settings::of(&cluster.spec));
         self.assembler.set_zones(cluster.spec.zones.clone().unwrap_or_default());
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
-        let declared = Declared::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
+        let declared = DeclaredRestore::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.assembler.set_declared(declared.map(|declared| declared.id));
         self.wanted = Some(cluster.spec.broker_ids());
         self.needs_liveness_check = true;

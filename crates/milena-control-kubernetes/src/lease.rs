@@ -7,36 +7,18 @@ mod clock_skew;
 pub mod record;
 pub mod snapshots;
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::{Arc, atomic::{AtomicU64, Ordering}}, thread, time::{Duration, Instant}};
 
-use k8s_openapi::{
-    api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference, jiff::Timestamp,
-};
+use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference, jiff::Timestamp};
 use kube::{Api, Client, Resource as _, api::PostParams};
 use milena_crds::{KafkaCluster, partition::Offline};
 use milena_kubeclient::{Access, Patience};
 use milena_storage::LogDir;
-use tokio::{
-    sync::watch,
-    time::{MissedTickBehavior, interval, sleep, timeout},
-};
+use tokio::{sync::watch, time::{MissedTickBehavior, interval, sleep, timeout}};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{
-    AGENT, MANAGER, api_error,
-    broker_identity::BrokerIdentity,
-    forbidden::Forbidden,
-    outage::{Outage, causes},
-};
+use super::{AGENT, MANAGER, api_error, broker_identity::BrokerIdentity, forbidden::Forbidden, outage::{Outage, causes}};
 use record::{DURATION, Holder, Incarnation, LeaseReport, Phase, epoch, next_epoch};
 use snapshots::{Snapshot, StartupEvidence, marked};
 

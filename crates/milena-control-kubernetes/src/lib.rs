@@ -58,7 +58,7 @@ use milena_control::{
 };
 use milena_crds::{
     KafkaMirror, KafkaUserSpec,
-    elections::Wish,
+    elections::ElectionRequest,
     mirror::Serving,
     moves::Moves,
     partition::{Generation, Offline, PartitionKey, PartitionState, RemoteChange},
@@ -454,7 +454,7 @@ impl ControlPlane for Kubernetes {
         self.registration.lacks(bytes);
     }
 
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>> {
+    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>> {
         let known = self.check_objects_known();
         async move {
             known?;

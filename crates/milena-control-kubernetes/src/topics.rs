@@ -133,7 +133,7 @@ impl Topics {
     /// `INVALID_PARTITIONS` if the topic already has more, otherwise as for [`Topics::create`].
     pub async fn grow(&self, id: Uuid, count: i32, assignment: &Moves) -> Result<(), Refusal> {
         self.change(id, |topic| {
-            let annotations = wanted::growth(topic, count, assignment)?;
+            let annotations = partition_requests::growth(topic, count, assignment)?;
             let spec = json!({ "partitions": count });
             Ok(annotations.map(|annotations| Merge::Both { annotations: json!(annotations), spec }))
         })
@@ -174,7 +174,7 @@ impl Topics {
     pub async fn reassign(&self, id: Uuid, moves: &Moves, replicas: Option<i32>) -> Result<(), Refusal> {
         self.change(id, |topic| {
             let asked = replicas.or(topic.spec.replicas);
-            let annotations = json!(wanted::reassignment(topic, moves, asked));
+            let annotations = json!(partition_requests::reassignment(topic, moves, asked));
             Ok(Some(match replicas {
                 None => Merge::Annotations(annotations),
                 Some(replicas) => Merge::Both { annotations, spec: json!({ "replicas": replicas }) },

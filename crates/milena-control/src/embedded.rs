@@ -21,7 +21,7 @@ use kafka_protocol::ResponseError;
 use milena_controller::{Broker, Liveness, mirrors::Reports};
 use milena_crds::{
     KafkaCluster, KafkaMirror, KafkaUserSpec,
-    elections::Wish,
+    elections::ElectionRequest,
     mirror::Serving,
     moves::Moves,
     partition::{Generation, Member, PartitionKey, RemoteChange, Report},
@@ -478,7 +478,7 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| Ok(store.change_remote(&changes)?)) })
     }
 
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>> {
+    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(async move {
             self.change(|store| {
                 store.ask_elections(topic, wishes);

@@ -10,32 +10,16 @@
 //! A change has taken effect only once an image shows it. Partition states change only by compare-and-swap
 //! (rule 1), and data is removed only after its deletion is recorded (rule 12).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use kafka_protocol::ResponseError;
-use milena_crds::{
-    KafkaMirror, KafkaUserSpec,
-    elections::Wish,
-    mirror::Serving,
-    moves::Moves,
-    names,
-    partition::{PartitionKey, PartitionState, RemoteChange},
-    settings::Config,
-};
+use milena_crds::{KafkaMirror, KafkaUserSpec, mirror::Serving, moves::Moves, names, partition::{PartitionKey, PartitionState, RemoteChange}, settings::Config, elections::ElectionRequest};
 use milena_replication::{Change, Outcome};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::{
-    cluster::{ClusterImage, Topic},
-    listeners::WantedListeners,
-    quotas::{QuotaChanges, QuotaEntity},
-    users::{AclChanges, CredentialEdit},
-};
+use crate::{cluster::{ClusterImage, Topic}, listeners::WantedListeners, quotas::{QuotaChanges, QuotaEntity}, users::{AclChanges, CredentialEdit}};
 
 pub use case_collision::check_case_collision;
 pub use lineage::Lineage;
@@ -149,7 +133,7 @@ pub trait ControlPlane: Send + Sync {
 
     /// Requests leader elections in a topic. Each is held if it is possible and its leader epoch is still
     /// current.
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<Wish>) -> BoxFuture<'_, Result<(), Refusal>>;
+    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Reports the partitions that a broker cannot serve because of an offline log directory or a log that
     /// cannot be opened, so that other brokers can lead them.

@@ -64,7 +64,7 @@ mod tests {
         let tls = json!({"name": "tls", "port": 9093, "tls": {"certificate": "none", "key": "none"}});
         assert!(
             why(json!({"listeners": [plain("plain", 9092), tls]}))
-                .contains("listener tls: there is no certificate")
+                .contains("listener tls: no certificate found")
         );
         assert!(why(json!({"listeners": "all"})).contains("cannot be read"));
     }

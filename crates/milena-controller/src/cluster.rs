@@ -6,7 +6,7 @@ use std::ops::Range;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
-use milena_crds::restore::Declared;
+use milena_crds::restore::DeclaredRestore;
 use milena_crds::settings::{Config, broker_setting, usual};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
@@ -39,7 +39,7 @@ pub struct Cluster {
     /// Brokers that should be drained of partitions but keep running.
     pub leaving: BTreeSet<i32>,
     /// The etcd restore that an administrator has declared, if any.
-    pub restored: Option<Declared>,
+    pub restored: Option<DeclaredRestore>,
     /// Brokers that have received their share of partitions, according to the status. `None` before the
     /// status is first written.
     pub settled: Option<BTreeSet<i32>>,
@@ -105,7 +105,7 @@ impl From<&KafkaCluster> for Cluster {
             brokers: object.spec.brokers,
             pooled: object.spec.broker_ids().split_off(&object.spec.brokers),
             settled: settled.map(|ids| ids.iter().copied().collect()),
-            restored: Declared::of(object.metadata.annotations.as_ref()),
+            restored: DeclaredRestore::of(object.metadata.annotations.as_ref()),
             paused: paused::is_set(object.metadata.annotations.as_ref()),
             has_bucket: object.spec.object_storage.is_some(),
             balance: object.spec.balance.clone().unwrap_or_default(),

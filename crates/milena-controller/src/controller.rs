@@ -6,7 +6,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use milena_crds::elections::Wish;
+use milena_crds::elections::ElectionRequest;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
 use milena_crds::settings::{effective, topic_setting};
 use milena_crds::topic::KafkaTopicStatus;
@@ -64,7 +64,7 @@ pub struct Controller {
     /// KafkaTopics whose annotation requests elections.
     pub(crate) election_topics: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
-    pub(crate) asked: BTreeMap<PartitionKey, Wish>,
+    pub(crate) asked: BTreeMap<PartitionKey, ElectionRequest>,
     /// The wait of a new cluster's first topics for brokers that are still starting.
     pub(crate) startup_wait: StartupWait,
     /// Pending recovery elections, for partitions in which every member's log generation has changed.

@@ -310,7 +310,7 @@ fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool
             object.partitions.insert(key, text);
             continue;
         }
-        let state = text.parse::<PartitionState>().ok().and_then(|state| state.put_back([]).ok());
+        let state = text.parse::<PartitionState>().ok().and_then(|state| state.restore_above([]).ok());
         let state =
             state.map(|state| PartitionState { mirror: state.mirror.filter(|_| is_mirrored), ..state });
         object.partitions.insert(key, state.map_or(text, |state| state.to_string()));

@@ -63,7 +63,7 @@ impl Election<'_> {
         }
         // A leader that is being removed hands over once all target replicas are in sync. The new leader
         // completes the reassignment.
-        if self.state.removing.contains(&leader) && self.state.has_arrived() {
+        if self.state.removing.contains(&leader) && self.state.is_target_in_sync() {
             let stays = |member: &&Member| !self.state.removing.contains(&member.broker);
             let staying: Vec<Member> = self.state.isr.iter().filter(stays).copied().collect();
             if let Some(other) = self.find(&staying, |other| !other.draining) {

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
-use milena_crds::elections::{ElectionType, Wish, parse};
+use milena_crds::elections::{ElectionType, ElectionRequest, parse};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
@@ -31,7 +31,7 @@ pub struct HandledElectionRequest {
 /// The elections that are requested for one plan.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionRequests {
-    wishes: HashMap<PartitionKey, Wish>,
+    wishes: HashMap<PartitionKey, ElectionRequest>,
     /// Name and topic id of each KafkaTopic with an election annotation, and the parse error if it is
     /// invalid.
     topics: Vec<(String, Uuid, Option<String>)>,
@@ -72,7 +72,7 @@ impl ElectionRequests {
 
 impl Controller {
     /// Requests elections in one topic. The next plan runs those that are possible.
-    pub fn ask_elections(&mut self, topic: Uuid, wishes: impl IntoIterator<Item = Wish>) {
+    pub fn ask_elections(&mut self, topic: Uuid, wishes: impl IntoIterator<Item = ElectionRequest>) {
         self.asked.extend(
             wishes
                 .into_iter()
@@ -107,7 +107,7 @@ impl Controller {
             }
             match parse(text) {
                 Ok(wishes) => {
-                    let key = |wish: &Wish| PartitionKey { topic_id: id, partition: wish.partition };
+                    let key = |wish: &ElectionRequest| PartitionKey { topic_id: id, partition: wish.partition };
                     asked.wishes.extend(wishes.into_iter().map(|wish| (key(&wish), wish)));
                     asked.topics.push((name.clone(), id, None));
                     self.dirty_chunks.extend(self.chunks.chunks_of(id));
@@ -165,7 +165,7 @@ pub(crate) fn election_annotation(entry: &CachedTopic) -> Option<&str> {
 
 /// Returns the partitions whose elections failed, and a message that explains the first failure.
 fn refused<'a>(
-    wishes: impl Iterator<Item = (&'a PartitionKey, &'a Wish)>,
+    wishes: impl Iterator<Item = (&'a PartitionKey, &'a ElectionRequest)>,
     chunks: &Chunks,
     id: Uuid,
 ) -> (Vec<i32>, Option<String>) {

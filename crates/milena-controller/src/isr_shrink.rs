@@ -36,7 +36,7 @@ impl Controller {
     /// Removes dead brokers from the ISR of an election's result.
     pub(crate) fn without_dead(&self, key: PartitionKey, next: PartitionState) -> PartitionState {
         match self.min_isr_to_keep(key, &next) {
-            Some(stay) => next.doing_without(|id| self.is_dead(id), stay),
+            Some(stay) => next.without_dead(|id| self.is_dead(id), stay),
             None => next,
         }
     }

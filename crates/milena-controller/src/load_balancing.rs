@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::{Balance, Pinned};
-use milena_crds::elections::{ElectionType, Wish};
+use milena_crds::elections::{ElectionType, ElectionRequest};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_internal::usage::{Origin, Response};
@@ -200,7 +200,7 @@ impl Controller {
                 }
                 one.elections_left -= 1;
                 let wish =
-                    Wish { kind: ElectionType::Preferred, partition: key.partition, leader_epoch: None };
+                    ElectionRequest { kind: ElectionType::Preferred, partition: key.partition, leader_epoch: None };
                 self.ask_elections(key.topic_id, [wish]);
             }
             self.load_balancer.under_way.push(one);

@@ -32,7 +32,7 @@ impl Controller {
     /// Returns the effective `min.insync.replicas` of a partition.
     pub(crate) fn min_in_sync(&self, key: PartitionKey, state: &PartitionState) -> usize {
         let MinInSync { set, usual, own } = &self.min_in_sync;
-        own.get(&key.topic_id).copied().or(*set).unwrap_or_else(|| state.usual_min_in_sync(*usual))
+        own.get(&key.topic_id).copied().or(*set).unwrap_or_else(|| state.default_min_in_sync(*usual))
     }
 
     /// Updates the cluster-wide values after the KafkaCluster has changed.

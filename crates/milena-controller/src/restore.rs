@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use milena_crds::KafkaPartitionsSpec;
 use milena_crds::elections::ElectionType;
-use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, Recollection};
+use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, RememberedState};
 use milena_crds::restore::COPIED;
 use milena_internal::known_states::PartitionRequest;
 use uuid::Uuid;
@@ -42,7 +42,7 @@ pub(crate) type Restores = BTreeMap<u32, BTreeMap<PartitionKey, Restore>>;
 pub(crate) struct Restore {
     /// Leader epoch and partition epoch of the stored state.
     stored: (i32, i32),
-    heard: BTreeMap<i32, (Generation, Recollection)>,
+    heard: BTreeMap<i32, (Generation, RememberedState)>,
     /// Brokers that have not responded yet.
     missing: BTreeSet<i32>,
     /// Whether the object was created from a backup copy, which may be older or newer than the volumes.
@@ -99,7 +99,7 @@ impl Restore {
             state.into_iter().chain([(heard.refuses, 0)])
         });
         let skipped = (ballot.state.leader_epoch.saturating_add(self.skipped_epochs), 0);
-        let back = self.newest(ballot.state).put_back(named.chain([ballot.state.epochs(), skipped])).ok()?;
+        let back = self.newest(ballot.state).restore_above(named.chain([ballot.state.epochs(), skipped])).ok()?;
         let elected = Election { state: &back, ..*ballot }.decide();
         let why =
             if self.missing.is_empty() { ElectionReason::Restored } else { ElectionReason::RestoredWithout };
@@ -292,7 +292,7 @@ impl Controller {
         broker: i32,
         generation: Generation,
         key: PartitionKey,
-        known: Recollection,
+        known: RememberedState,
     ) {
         self.compare_known_state(broker, key, &known);
         for (chunk, restores) in &mut self.restores {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use milena_crds::KafkaPartitionsSpec;
-use milena_crds::partition::{Offline, PartitionKey, PartitionState, Recollection};
+use milena_crds::partition::{Offline, PartitionKey, PartitionState, RememberedState};
 use milena_internal::known_states::PartitionRequest;
 
 use crate::broker::{Broker, Liveness};
@@ -86,7 +86,7 @@ impl Controller {
     }
 
     /// Compares a broker's last known state of a partition with the stored state.
-    pub(crate) fn compare_known_state(&mut self, broker: i32, key: PartitionKey, known: &Recollection) {
+    pub(crate) fn compare_known_state(&mut self, broker: i32, key: PartitionKey, known: &RememberedState) {
         if let Some(report) = self.reported.get_mut(&key) {
             let is_newer = known.state.as_ref().is_some_and(|state| !report.stored.is_successor_of(state));
             report.newer.insert(broker, is_newer);

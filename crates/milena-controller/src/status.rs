@@ -136,7 +136,7 @@ pub(crate) fn of_topic(
     let ready = condition(READY, standing.ready, standing.reason, standing.message.clone());
     let held_back = || standing.held_back.clone().map(|message| (PAUSED, message));
     let differs =
-        object.not_followed(size(found.len())).or_else(held_back).or_else(|| unreadable_pins(object));
+        object.unapplied_spec(size(found.len())).or_else(held_back).or_else(|| unreadable_pins(object));
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
         let message =

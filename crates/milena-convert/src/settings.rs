@@ -90,7 +90,8 @@ fn checked(name: &str, value: &str, table: Table) -> Result<Value, String> {
     let setting = match ((table.check)(name, value), (table.find)(name)) {
         (Ok(()), Some(setting)) => setting,
         (Err(SettingError::Unknown { hint, .. }), _) => {
-            let why = hint.strip_prefix(": ").map(|why| why.trim_end_matches("; remove this config").to_owned());
+            let why =
+                hint.strip_prefix(": ").map(|why| why.trim_end_matches("; remove this config").to_owned());
             return Err(why.unwrap_or_else(|| format!("unknown config key{hint}")));
         }
         (Err(SettingError::Value { why, .. }), _) => {

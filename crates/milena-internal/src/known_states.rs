@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::partition::{Generation, PartitionKey, Recollection};
+use milena_crds::partition::{Generation, PartitionKey, RememberedState};
 use serde::{Deserialize, Serialize};
 
 use crate::frame::{self, malformed};
@@ -47,7 +47,7 @@ pub struct Response {
     /// The broker's log generation.
     pub generation: Generation,
     /// The last known state and the highest rejected epoch of each partition.
-    pub partitions: BTreeMap<PartitionKey, Recollection>,
+    pub partitions: BTreeMap<PartitionKey, RememberedState>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -98,7 +98,7 @@ impl Response {
     pub fn encode(&self) -> Vec<u8> {
         let mut room = MAX_FRAME.saturating_sub(OVERHEAD);
         let mut partitions = BTreeMap::new();
-        for (key, Recollection { state, refuses }) in &self.partitions {
+        for (key, RememberedState { state, refuses }) in &self.partitions {
             let state = state.as_ref().map(ToString::to_string);
             let size = state.as_ref().map_or(0, String::len).saturating_add(OVERHEAD);
             if size > room {
@@ -119,7 +119,7 @@ impl Response {
         let response: ResponseJson = frame::decode(KEY, frame)?;
         let recollection = |(key, json): (String, KnownStateJson)| {
             let state = json.state.map(|text| text.parse().map_err(|_| malformed(&text))).transpose()?;
-            Ok((frame::partition(&key)?, Recollection { state, refuses: json.refuses }))
+            Ok((frame::partition(&key)?, RememberedState { state, refuses: json.refuses }))
         };
         Ok(Self {
             broker: response.broker,
@@ -159,7 +159,7 @@ mod tests {
         PartitionKey { topic_id: Uuid::from_u128(7), partition }
     }
 
-    fn response(partitions: impl IntoIterator<Item = (PartitionKey, Recollection)>) -> Response {
+    fn response(partitions: impl IntoIterator<Item = (PartitionKey, RememberedState)>) -> Response {
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
         Response { broker: 2, generation, partitions: partitions.into_iter().collect() }
     }
@@ -172,8 +172,8 @@ mod tests {
         assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
         let text = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let response = response([
-            (key(5), Recollection { state: Some(text.parse().unwrap()), refuses: 4 }),
-            (key(6), Recollection { state: None, refuses: -1 }),
+            (key(5), RememberedState { state: Some(text.parse().unwrap()), refuses: 4 }),
+            (key(6), RememberedState { state: None, refuses: -1 }),
         ]);
         assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
     }
@@ -200,7 +200,7 @@ mod tests {
             isr.join(",")
         );
         let state: milena_crds::partition::PartitionState = text.parse().unwrap();
-        let long = |index| (key(index), Recollection { state: Some(state.clone()), refuses: 4 });
+        let long = |index| (key(index), RememberedState { state: Some(state.clone()), refuses: 4 });
         let frame = response((0..2000).map(long)).encode();
         assert!(frame.len() <= MAX_FRAME);
         let read = Response::decode(&frame[4..]).unwrap();

@@ -145,7 +145,7 @@ impl CoordinatorProxy {
     pub fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Arc<CoordinatorProxy> {
         let (links, followed) = Default::default();
         let relay = Arc::new(CoordinatorProxy { node, coordinators, links, followed });
-        relay.coordinators.pass_on_through(Arc::downgrade(&relay) as Weak<CoordinatorProxy>);
+        relay.coordinators.set_relay(Arc::downgrade(&relay) as Weak<CoordinatorProxy>);
         relay
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use milena_admin::{Cluster, Config, Properties};
-use milena_crds::mirror::{ClientProperties, MirrorPlan, MirrorReport, PartReport, Phase};
+use milena_crds::mirror::{ClientProperties, MirrorPlan, MirrorReport, MirrorFindings, Phase};
 use milena_node::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -34,7 +34,7 @@ pub struct Mirror {
 #[derive(Default)]
 struct TaskReport {
     step: Option<(Phase, i64)>,
-    found: Arc<PartReport>,
+    found: Arc<MirrorFindings>,
 }
 
 impl Mirror {
@@ -91,7 +91,7 @@ impl Mirror {
     }
 
     /// Replaces a task's report with the one that it produced for `plan`.
-    pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: PartReport) {
+    pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
         let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);
     }
@@ -102,7 +102,7 @@ impl Mirror {
         let is_current = |part: &TaskReport| part.step == Some((plan.phase, plan.round));
         let parts: Vec<_> =
             self.parts.lock().values().map(|part| (is_current(part), part.found.clone())).collect();
-        let mut found = PartReport::default();
+        let mut found = MirrorFindings::default();
         parts.iter().for_each(|(_, part)| found.merge(part));
         let phase = parts.iter().all(|(is_current, _)| *is_current).then_some(plan.phase);
         if phase.is_none() {

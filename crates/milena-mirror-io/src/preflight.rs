@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Error, Result, Topics};
 use milena_auth::acl::AclResourceType;
-use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
+use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
 use milena_mirror::{
     preflight::{
         BrokerConfigs, MAX_TRANSACTION_TIMEOUT, PROBE_NAME, SourceLimits, config_keys, idle_groups_blocker,
@@ -83,7 +83,7 @@ impl Preflight {
     /// Runs until the plan changes.
     async fn run_with(&mut self, plan: &MirrorPlan) {
         if plan.without_source || matches!(plan.phase, Phase::Here | Phase::Returning) {
-            self.mirror.note(PART, plan, PartReport::default());
+            self.mirror.note(PART, plan, MirrorFindings::default());
             return std::future::pending().await;
         }
         // A config may have changed just before the cutover, so `Holding` needs a fresh read.
@@ -108,7 +108,7 @@ impl Preflight {
     }
 
     fn report(&self, plan: &MirrorPlan, is_current: bool) {
-        let mut report = PartReport::default();
+        let mut report = MirrorFindings::default();
         report
             .waits_for
             .extend((!is_current).then(|| "the preflight is reading the source's configs".to_owned()));

@@ -12,7 +12,7 @@ pub(super) mod requests;
 use std::{sync::Arc, time::Duration};
 
 use milena_admin::Error;
-use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
+use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason};
 use milena_node::peers::Peers;
 use tokio::{task::JoinSet, time::sleep};
@@ -40,7 +40,7 @@ async fn run(mirror: Arc<Mirror>, peers: Arc<Peers>) {
     let mut comparer = Comparer {
         follower: follow::Follower::new(mirror.clone(), peers.clone()),
         topic_sync: write_back::topics::TopicSync::new(mirror.clone(), peers),
-        found: PartReport {
+        found: MirrorFindings {
             waits_for: vec!["waiting for the first comparison of topics with the source".to_owned()],
             ..Default::default()
         },
@@ -61,7 +61,7 @@ struct Comparer {
     follower: follow::Follower,
     topic_sync: write_back::topics::TopicSync,
     /// The result of the last comparison.
-    found: PartReport,
+    found: MirrorFindings,
 }
 
 impl Comparer {
@@ -95,7 +95,7 @@ impl Comparer {
         }
     }
 
-    async fn compare(&mut self, plan: &MirrorPlan) -> milena_admin::Result<PartReport> {
+    async fn compare(&mut self, plan: &MirrorPlan) -> milena_admin::Result<MirrorFindings> {
         let (node, image) = (&self.mirror.node, self.mirror.node.view().image.clone());
         let first = image.brokers.iter().find(|(_, broker)| broker.alive).map(|(id, _)| *id);
         let acts = first == Some(node.id) && !image.from_memory;
@@ -105,19 +105,19 @@ impl Comparer {
             Phase::Here | Phase::Returning if acts && plan.keep_source_in_step => {
                 self.topic_sync.sync(plan).await
             }
-            _ => Ok(PartReport::default()),
+            _ => Ok(MirrorFindings::default()),
         }
     }
 }
 
-fn source_error_report(error: &Error) -> PartReport {
+fn source_error_report(error: &Error) -> MirrorFindings {
     let reason = match error {
         Error::Unreachable { .. } | Error::Lost { .. } => "SourceUnreachable",
         _ => "SourceRefuses",
     };
-    PartReport {
+    MirrorFindings {
         waits_for: vec!["waiting for the source's topic list".to_owned()],
         troubles: vec![blocking_trouble(reason, format!("cannot list the source's topics: {error}"))],
-        ..PartReport::default()
+        ..MirrorFindings::default()
     }
 }

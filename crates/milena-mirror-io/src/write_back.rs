@@ -9,7 +9,7 @@ mod writer;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
+use milena_crds::mirror::{Lag, MirrorPlan, MirrorFindings, Phase, ReadyPartition};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason, selects_topic};
 use milena_replicas::View;
 use tokio::{
@@ -41,7 +41,7 @@ async fn run(mirror: Arc<Mirror>) {
         let plan = plans.borrow_and_update().clone();
         if !plan.keep_source_in_step || !matches!(plan.phase, Phase::Here | Phase::Returning) {
             writers = None;
-            mirror.note(PART, &plan, PartReport::default());
+            mirror.note(PART, &plan, MirrorFindings::default());
             // The sender lives as long as the mirror.
             let _ = plans.changed().await;
             continue;
@@ -100,8 +100,8 @@ impl Writers {
         self.seen = Some((view, plan.clone()));
     }
 
-    fn report(&self, plan: &MirrorPlan) -> PartReport {
-        let mut report = PartReport::default();
+    fn report(&self, plan: &MirrorPlan) -> MirrorFindings {
+        let mut report = MirrorFindings::default();
         for ((id, index), (writer, _)) in &self.running {
             let (status, replica) = (writer.status(), &writer.replica);
             let records = status.end.map_or(0, |end| (replica.high_watermark() - end).max(0));

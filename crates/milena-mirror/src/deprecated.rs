@@ -118,7 +118,7 @@ pub mod records {
 }
 
 pub mod topics {
-    use milena_crds::mirror::{MirrorPlan, Trouble};
+    use milena_crds::mirror::{MirrorPlan, MirrorIssue};
 
     #[doc(hidden)]
     pub use crate::topics::{acls as rights, configs as settings, describe_acls_v0 as first_acls};
@@ -132,19 +132,19 @@ pub mod topics {
 
     /// Deprecated name of [`blocking_trouble`].
     #[deprecated(note = "renamed to `blocking_trouble`")]
-    pub fn stopping(reason: &str, message: String) -> Trouble {
+    pub fn stopping(reason: &str, message: String) -> MirrorIssue {
         blocking_trouble(reason, message)
     }
 
     /// Deprecated name of [`warning_trouble`].
     #[deprecated(note = "renamed to `warning_trouble`")]
-    pub fn told(reason: &str, message: String) -> Trouble {
+    pub fn told(reason: &str, message: String) -> MirrorIssue {
         warning_trouble(reason, message)
     }
 
     /// Deprecated name of [`limit_per_reason`].
     #[deprecated(note = "renamed to `limit_per_reason`")]
-    pub fn shorten(troubles: Vec<Trouble>) -> Vec<Trouble> {
+    pub fn shorten(troubles: Vec<MirrorIssue>) -> Vec<MirrorIssue> {
         limit_per_reason(troubles)
     }
 }

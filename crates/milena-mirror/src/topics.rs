@@ -19,7 +19,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    mirror::{MirrorPlan, PartReport, Phase, TopicsReport, Trouble},
+    mirror::{MirrorPlan, MirrorFindings, Phase, TopicsReport, MirrorIssue},
     names,
 };
 use uuid::Uuid;
@@ -163,7 +163,7 @@ pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
 
 /// Returns the condition for topics that a mirror skips because they were cut over.
 #[must_use]
-pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<Trouble> {
+pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIssue> {
     let skipped = differences.iter().filter(|one| matches!(one, Difference::CutOver(_)));
     let names = Some(first_few(skipped.map(Difference::name))).filter(|names| !names.is_empty())?;
     let message = format!(
@@ -177,14 +177,14 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<Trouble> 
 /// Returns the report for a mirror that has topics, none of which is known to follow it. Its plan may come from a backup
 /// that predates the cutover, so the mirror must not create or change anything.
 #[must_use]
-pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<PartReport> {
+pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<MirrorFindings> {
     let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
     let is_following =
         own().flat_map(|topic| topic.partitions.iter().flatten()).any(|it| it.mirror.is_some());
-    (!is_following && own().any(|topic| topic.origin.is_some())).then(|| PartReport {
+    (!is_following && own().any(|topic| topic.origin.is_some())).then(|| MirrorFindings {
         waits_for: vec!["waiting for a partition that follows the source".to_owned()],
         topics: TopicsReport { all_cut_over: own().any(|topic| topic.is_cut_over()), ..Default::default() },
-        ..PartReport::default()
+        ..MirrorFindings::default()
     })
 }
 
@@ -199,7 +199,7 @@ pub fn active_mirror<'a>(image: &'a ClusterImage, topic: &Topic) -> Option<&'a M
 ///
 /// # Errors
 /// Fails if the listing comes from a different cluster, or from this cluster itself.
-pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) -> Result<(), Trouble> {
+pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) -> Result<(), MirrorIssue> {
     if listing.cluster == image.cluster_id {
         let message = format!(
             "the source has this cluster's own id, {}: point spec.source.bootstrapServers at a different cluster",
@@ -231,7 +231,7 @@ pub fn compare<'a>(
     plan: &MirrorPlan,
     image: &'a ClusterImage,
     listing: &'a Listing,
-) -> Result<Vec<Difference<'a>>, Trouble> {
+) -> Result<Vec<Difference<'a>>, MirrorIssue> {
     check_source(plan, image, listing)?;
     let listed = listing.topics.keys().filter_map(|name| compare_listed(plan, image, listing, name));
     let unlisted = image.topics.values().filter_map(|topic| {
@@ -311,14 +311,14 @@ pub fn replicas_here(image: &ClusterImage, there: &SourceTopic) -> Option<usize>
 
 /// Returns a trouble that prevents a cutover, because the cutover would lose or corrupt data.
 #[must_use]
-pub fn blocking_trouble(reason: &str, message: String) -> Trouble {
-    Trouble { reason: reason.to_owned(), message, stops_cut: true }
+pub fn blocking_trouble(reason: &str, message: String) -> MirrorIssue {
+    MirrorIssue { reason: reason.to_owned(), message, stops_cut: true }
 }
 
 /// Returns a trouble that is reported but does not prevent a cutover.
 #[must_use]
-pub fn warning_trouble(reason: &str, message: String) -> Trouble {
-    Trouble { reason: reason.to_owned(), message, stops_cut: false }
+pub fn warning_trouble(reason: &str, message: String) -> MirrorIssue {
+    MirrorIssue { reason: reason.to_owned(), message, stops_cut: false }
 }
 
 /// Joins the first few items for a message, and appends the number of remaining ones.
@@ -333,11 +333,11 @@ pub fn first_few(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 
 /// Keeps the first few troubles of each reason, because thousands of topics may have the same problem.
 #[must_use]
-pub fn limit_per_reason(mut troubles: Vec<Trouble>) -> Vec<Trouble> {
+pub fn limit_per_reason(mut troubles: Vec<MirrorIssue>) -> Vec<MirrorIssue> {
     troubles.sort();
     troubles.dedup();
     let shortened = troubles.chunk_by(|one, other| one.reason == other.reason).flat_map(|same| {
-        let mut kept: Vec<Trouble> = same.iter().take(MAX_NAMED).cloned().collect();
+        let mut kept: Vec<MirrorIssue> = same.iter().take(MAX_NAMED).cloned().collect();
         if let Some(last) = kept.last_mut().filter(|_| same.len() > MAX_NAMED) {
             last.message = format!("{} (and {} more like this)", last.message, same.len() - MAX_NAMED);
         }

@@ -239,7 +239,7 @@ async fn find_in_view(queues: &Queues, queue: &Queue) -> Result<Destination, Ref
                 ("message.timestamp.type".to_owned(), "CreateTime".into()),
             ]);
             let request = TopicRequest { name: name.to_owned(), config, ..TopicRequest::default() };
-            topics::create(node, topics::check_new(node, request)?, topics::BY_THE_WAY).await?
+            topics::create(node, topics::check_new(node, request)?, topics::AUTO_CREATE_TIMEOUT).await?
         }
         None => {
             let why = format!(

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
 use milena_coordinators::{
-    share_partition::{AcknowledgeError, Acknowledgements, SharePartition, Wish},
+    share_partition::{AcknowledgeError, Acknowledgements, SharePartition, FetchLimits},
     share_state::SharePartitionKey,
 };
 use milena_replicas::{Partition, Reach, View};
@@ -161,7 +161,7 @@ impl Queue {
             return None;
         }
         inner.sessions += 1;
-        let usable_from = inner.records.as_mut().map_or(0, SharePartition::ask_for_write);
+        let usable_from = inner.records.as_mut().map_or(0, SharePartition::force_write);
         self.changed.notify_one();
         Some(QueueHandle { queue: self.clone(), usable_from })
     }
@@ -231,7 +231,7 @@ impl Queue {
             && self.replica.high_watermark() > 0
             && let Some(records) = &mut inner.records
         {
-            inner.usable_from = records.ask_for_write();
+            inner.usable_from = records.force_write();
             inner.is_start_unwritten = false;
             self.changed.notify_one();
         }
@@ -299,7 +299,7 @@ impl QueueHandle {
     pub(super) fn offsets_to_read(
         &self,
         fetch: &Arc<Notify>,
-        wish: &Wish,
+        wish: &FetchLimits,
         settings: &Settings,
     ) -> Option<Range<i64>> {
         let inner = &mut *self.queue.inner.lock();

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_coordinators::share_partition::{Acquired, LogBatch, Wish};
+use milena_coordinators::share_partition::{Acquired, LogBatch, FetchLimits};
 use milena_protocol::Records;
 use milena_records::{BatchHeader, Batches};
 use milena_replicas::{FetchFrom, Partition, PartitionError, Reach, ReadLimits};
@@ -50,7 +50,7 @@ pub(super) fn deliver(
     queue: &Queue,
     member_id: &Arc<str>,
     (offsets, room): (Range<i64>, ByteBudget),
-    wish: &Wish,
+    wish: &FetchLimits,
     settings: &Settings,
 ) -> Result<Option<Delivery>, PartitionError> {
     let (batches, bytes) = match read_offsets(&queue.replica, &offsets, room, settings.reach) {

@@ -11,7 +11,7 @@ use std::{
 
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
-use milena_coordinators::{share_partition::Wish, share_state::SharePartitionKey};
+use milena_coordinators::{share_partition::FetchLimits, share_state::SharePartitionKey};
 use milena_replicas::{PartitionError, View};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -70,7 +70,7 @@ struct Entry {
 /// The parameters of a share fetch.
 pub struct FetchParams<'a> {
     /// The number of records to acquire.
-    pub wish: Wish,
+    pub wish: FetchLimits,
     /// The fetch waits until this many bytes are available.
     pub min_bytes: usize,
     /// Maximum size of the response, in bytes.

@@ -158,7 +158,7 @@ pub async fn prepare(
     };
     let plan = plan::plan(cluster, &material);
     let authority = authority.map(|authority| authority.certificates().to_owned());
-    let has_own_authority = !observed.secrets.contains(&names::authority_secret(&cluster.name));
+    let has_own_authority = !observed.secrets.contains(&names::ca_secret(&cluster.name));
     Ok(Some(Prepared { plan, authority, places, before, document, without_rights: false, has_own_authority }))
 }
 

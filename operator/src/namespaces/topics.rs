@@ -323,7 +323,7 @@ fn mirror(scene: &Scene<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Op
     let partitions = status.partitions;
     let shown =
         KafkaTopic { metadata: original.metadata.clone(), spec: original.spec.clone(), status: Some(status) };
-    let differs = shown.not_followed(partitions);
+    let differs = shown.unapplied_spec(partitions);
     let mut status = shown.status?;
     status
         .conditions

@@ -234,7 +234,7 @@ fn show(
         }
         Err(refusal) => scene.condition(original, READY, false, refusal.reason, refusal.message),
     };
-    let stays = original.not_followed().filter(|_| has_delegate).map(|why| ("UserStaysAsItIs", why));
+    let stays = original.unapplied_spec().filter(|_| has_delegate).map(|why| ("UserStaysAsItIs", why));
     let differs = stays.or(withheld.map(|why| ("RightsWithheld", why)));
     let differs = differs.map(|(reason, why)| scene.condition(original, SPEC_APPLIED, false, reason, why));
     let status = KafkaUserStatus {

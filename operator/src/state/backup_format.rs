@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kube::{Resource, ResourceExt as _};
-use milena_crds::topic::requests::{CarriedOut, Remembers as _};
+use milena_crds::topic::requests::{CompletedRequests, Remembers as _};
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ pub fn of_topic(topic: &KafkaTopic) -> String {
 /// Serializes a KafkaUser.
 pub fn of_user(user: &KafkaUser) -> String {
     let mut spec = user.spec.clone();
-    if user.not_followed().is_some() {
+    if user.unapplied_spec().is_some() {
         user.cluster_name().clone_into(&mut spec.cluster);
         spec.user_name = Some(user.user_name());
     }
@@ -59,7 +59,7 @@ fn text<K>(
     object: &K,
     spec: &impl Serialize,
     more: &BTreeMap<String, String>,
-    carried_out: Option<&CarriedOut>,
+    carried_out: Option<&CompletedRequests>,
 ) -> String
 where
     K: Resource<DynamicType = ()>,

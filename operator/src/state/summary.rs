@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_controller::{BalanceStatus, Evictable};
-use milena_crds::{cluster::MissingTopic, restore::Declared};
+use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore};
 
 use super::State;
 
@@ -78,7 +78,7 @@ pub fn summarize(state: &State) -> Summary {
         troubled: state.brokers.troubled().iter().map(|(id, offline)| (*id, offline.count())).collect(),
         held: size(summary.held),
         awaited: summary.awaited,
-        declared: Declared::of(annotations).is_some(),
+        declared: DeclaredRestore::of(annotations).is_some(),
         moving: size(summary.moving),
         to_move: size(summary.to_move),
         // A Lease may still report bytes after the last reassignment has finished.

@@ -49,7 +49,7 @@ pub fn status(user: &KafkaUser, verdict: Result<(), Trouble>) -> KafkaUserStatus
     }
     let ready = condition(user, READY, value, reason, message);
     let differs =
-        user.not_followed().map(|message| condition(user, SPEC_APPLIED, "False", "UserStaysAsItIs", message));
+        user.unapplied_spec().map(|message| condition(user, SPEC_APPLIED, "False", "UserStaysAsItIs", message));
     let there = user.status.as_ref().and_then(|status| status.cluster.clone());
     KafkaUserStatus {
         conditions: std::iter::once(ready).chain(differs).collect(),

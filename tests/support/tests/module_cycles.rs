@@ -88,7 +88,8 @@ fn collect_references(tokens: TokenStream, depth: usize, found: &mut BTreeSet<St
                 let items: Vec<_> = list.stream().into_iter().map(|token| token.to_string()).collect();
                 found.extend(items.split(|token| token == ",").filter_map(<[String]>::first).cloned());
             }
-            TokenTree::Group(_) if at >= 2 && is_word(at - 2, "mod") && is_test_module(&tokens[at - 1].to_string()) => {}
+            TokenTree::Group(_)
+                if at >= 2 && is_word(at - 2, "mod") && is_test_module(&tokens[at - 1].to_string()) => {}
             TokenTree::Group(body) if at >= 2 && is_word(at - 2, "mod") => {
                 collect_references(body.stream(), depth + 1, found);
             }

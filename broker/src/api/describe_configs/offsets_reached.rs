@@ -10,7 +10,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
-use milena_node::{auth::rights::unauthorized, coordinators::Coordinators};
+use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
 
 use super::{
     Call, GROUP,

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_coordinators::share_partition::{RecordState, Run};
-use milena_node::auth::rights::unauthorized;
+use milena_node::auth::authorization::unauthorized;
 use milena_share_io::Queues;
 use serde::Serialize;
 

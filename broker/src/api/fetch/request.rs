@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
-use milena_node::auth::rights::Rights;
+use milena_node::auth::authorization::Rights;
 use milena_replicas::{Mailbox, View, clock};
 
 use crate::{

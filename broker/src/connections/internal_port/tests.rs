@@ -8,7 +8,7 @@ use milena_internal::{
 use milena_node::peers::{
     probe::reach,
     serve_first_release,
-    wire::{Ask, Asks, Hello},
+    wire::{Hello, PartitionRequest, RequestFrame},
 };
 use milena_replicas::{
     Partition,
@@ -86,9 +86,9 @@ impl Fixture {
             offset: 1,
             last_epoch: 2,
         };
-        let mut asks = Asks::default();
-        asks.push(0, &Ask::Fetch { topic, partition: 0, fetch, log_start: 0 });
-        asks.push(0, &Ask::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
+        let mut asks = RequestFrame::default();
+        asks.push(0, &PartitionRequest::Fetch { topic, partition: 0, fetch, log_start: 0 });
+        asks.push(0, &PartitionRequest::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
         [frame(&hello.encode()), frame(&asks.take_frame())].concat()
     }
 

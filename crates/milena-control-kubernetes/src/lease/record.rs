@@ -9,7 +9,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt as _;
 use milena_crds::{
-    deleted::ForGood,
+    deleted::PermanentDeletions,
     names,
     partition::{Generation, Offline},
 };
@@ -59,7 +59,7 @@ pub struct LeaseReport {
     /// Partitions whose cached state is newer than the state in the API server.
     pub older: Offline,
     /// Topics to delete permanently instead of soft-deleting them.
-    pub deleted_for_good: ForGood,
+    pub deleted_for_good: PermanentDeletions,
     /// Bytes that newly added replicas still have to copy from this leader.
     pub to_send: u64,
     /// The state of bucket access, if a bucket is configured.

@@ -6,38 +6,21 @@ mod mirrors;
 mod topics;
 mod users;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
 
 use k8s_openapi::{apimachinery::pkg::api::resource::Quantity, jiff::Timestamp};
 use kafka_protocol::ResponseError;
 use milena_controller::{Broker, ChunkWrite, Cluster, Controller, HandledAnnotation, Liveness, Note, Plan};
-use milena_crds::{
-    KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
-    cluster::Storage,
-    credentials::UserCredentials,
-    deleted::{ForGood, kept_for},
-    elections::Wish,
-    names,
-    partition::{Offline, PartitionKey, RemoteChange},
-    settings::{Config, usual},
-    user::SharedQuotas,
-};
+use milena_crds::{KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser, cluster::Storage, credentials::UserCredentials, deleted::{kept_for, PermanentDeletions}, names, partition::{Offline, PartitionKey, RemoteChange}, settings::{Config, usual}, user::SharedQuotas, elections::ElectionRequest};
 use milena_replication::Outcome;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 use uuid::Uuid;
 
-pub use users::check_rule;
-
 use super::files::{FileError, ObjectFiles};
-use crate::{
-    ConfigChanges, IsrChange, Refusal,
-    assembler::Assembler,
-    cluster::{BrokerInfo, ClusterImage, Entity, Settings},
-};
+use crate::{ConfigChanges, IsrChange, Refusal, assembler::Assembler, cluster::{BrokerInfo, ClusterImage, Entity, Settings}};
+
+pub use users::check_rule;
 
 /// Directory names, which are the plural of the kind.
 const CLUSTERS: &str = "kafkaclusters";
@@ -93,7 +76,7 @@ pub struct Store {
     credentials: BTreeMap<String, UserCredentials>,
     mirrors: mirrors::StoredMirrors,
     /// Permanent deletions that are not recorded yet. In Kubernetes, brokers list them in their Leases.
-    purged: ForGood,
+    purged: PermanentDeletions,
     controller: Controller,
     assembler: Assembler,
 }
@@ -122,7 +105,7 @@ impl Store {
             users: BTreeMap::new(),
             credentials: BTreeMap::new(),
             mirrors: Default::default(),
-            purged: ForGood::default(),
+            purged: PermanentDeletions::default(),
             files,
             cluster,
         };
@@ -328,7 +311,7 @@ impl Store {
     }
 
     /// Queues a client's election requests for [`Store::decide`].
-    pub fn ask_elections(&mut self, topic: Uuid, wishes: Vec<Wish>) {
+    pub fn ask_elections(&mut self, topic: Uuid, wishes: Vec<ElectionRequest>) {
         self.controller.ask_elections(topic, wishes);
     }
 

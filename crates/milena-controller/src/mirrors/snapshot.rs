@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_crds::mirror::{
-    Blocker, ComparedPartition, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Trouble,
+    Blocker, ComparedPartition, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, MirrorIssue,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
@@ -171,7 +171,7 @@ impl<'a> MirrorSnapshot<'a> {
     }
 
     /// Returns the problems that brokers report. After the cutover, reports from earlier phases are ignored.
-    pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a Trouble> {
+    pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a MirrorIssue> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
     }

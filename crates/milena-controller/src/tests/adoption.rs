@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::partition::{PartitionState, Recollection, Report};
+use milena_crds::partition::{PartitionState, RememberedState, Report};
 use milena_crds::{KafkaTopicSpec, names};
 use milena_internal::disk_topics::DiskTopic;
 use uuid::Uuid;
@@ -59,7 +59,7 @@ fn remember(world: &mut World, state: Option<&PartitionState>) {
                 broker,
                 generation,
                 key,
-                Recollection { state: state.cloned(), refuses },
+                RememberedState { state: state.cloned(), refuses },
             );
         }
     }

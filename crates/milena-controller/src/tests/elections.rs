@@ -1,7 +1,7 @@
 //! Requested, unclean and automatic preferred leader elections.
 
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::elections::{ElectionType, Wish};
+use milena_crds::elections::{ElectionType, ElectionRequest};
 use milena_crds::names;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState};
 
@@ -68,7 +68,7 @@ fn election_request_applies_only_to_its_leader_epoch() {
     let epoch = before[0].leader_epoch;
     annotate(&mut world, &format!("preferred:0@{}", epoch - 1));
     assert_eq!(world.states("a"), before);
-    let wish = |leader_epoch| Wish { kind: ElectionType::Preferred, partition: 0, leader_epoch };
+    let wish = |leader_epoch| ElectionRequest { kind: ElectionType::Preferred, partition: 0, leader_epoch };
     let id = world.id("a");
     world.controller.ask_elections(id, [wish(Some(epoch - 1))]);
     world.settle();

@@ -1,7 +1,7 @@
 //! A topic id stays with its KafkaTopic through backups and exported manifests, and never passes to another
 //! topic.
 
-use milena_crds::partition::{PartitionState, Recollection};
+use milena_crds::partition::{PartitionState, RememberedState};
 use milena_crds::{KafkaTopicSpec, names};
 
 use super::World;
@@ -83,7 +83,7 @@ fn restored_topic_without_states_recovers_them_from_brokers() {
                 broker,
                 generation,
                 key,
-                Recollection { state: Some(state), refuses },
+                RememberedState { state: Some(state), refuses },
             );
         }
     }

@@ -9,7 +9,7 @@ mod sources;
 use std::time::Duration;
 
 use milena_crds::mirror::Phase::{Draining, Following, Here, Holding, Returning};
-use milena_crds::mirror::{Lag, Serving, Trouble};
+use milena_crds::mirror::{Lag, Serving, MirrorIssue};
 use milena_crds::names;
 
 use crate::mirrors::{Mirrors, Reports, is_status_due, new_troubles};
@@ -17,7 +17,7 @@ use crate::{Broker, Removal};
 use fixture::{Fixture, NAME, mirror};
 
 fn with_trouble(mut reports: Reports, reason: &str, stops_cut: bool) -> Reports {
-    let trouble = Trouble { reason: reason.to_owned(), message: format!("{reason}."), stops_cut };
+    let trouble = MirrorIssue { reason: reason.to_owned(), message: format!("{reason}."), stops_cut };
     reports.get_mut(&1).unwrap()[0].found.troubles.push(trouble);
     reports
 }

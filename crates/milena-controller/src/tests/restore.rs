@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::KafkaTopicSpec;
-use milena_crds::partition::{Offline, PartitionKey, PartitionState, Recollection};
-use milena_crds::restore::{COPIED, Declared};
+use milena_crds::partition::{Offline, PartitionKey, PartitionState, RememberedState};
+use milena_crds::restore::{COPIED, DeclaredRestore};
 use uuid::Uuid;
 
 use super::World;
@@ -27,7 +27,7 @@ fn restored() -> (World, PartitionState, PartitionState) {
 fn declare(world: &mut World, without: impl IntoIterator<Item = i32>) {
     let without: BTreeSet<i32> = without.into_iter().collect();
     let text = format!("true without={without:?}");
-    let restored = Some(Declared { id: "true".to_owned(), text, without });
+    let restored = Some(DeclaredRestore { id: "true".to_owned(), text, without });
     let cluster = Cluster { restored, ..world.cluster.clone().unwrap() };
     world.set_cluster(Some(cluster));
     world.settle();
@@ -43,7 +43,7 @@ fn answer(world: &mut World, id: i32, state: Option<&PartitionState>) {
             id,
             generation,
             key,
-            Recollection { state: state.cloned(), refuses },
+            RememberedState { state: state.cloned(), refuses },
         );
     }
     world.settle();
@@ -193,7 +193,7 @@ fn balancing_starts_only_after_restore() {
     world.settle();
     let states = world.states("a");
     let cluster = world.cluster.clone().unwrap();
-    let restored = Some(Declared { id: "true".to_owned(), ..Declared::default() });
+    let restored = Some(DeclaredRestore { id: "true".to_owned(), ..DeclaredRestore::default() });
     world.start(2, true);
     world.set_cluster(Some(Cluster { brokers: 3, restored, ..cluster.clone() }));
     world.settle();
@@ -261,7 +261,7 @@ fn undelete(world: &mut World, id: Uuid) {
 fn restore_old_backup(world: &mut World) {
     world.now += SignedDuration::from_hours(48);
     world.cluster.as_mut().unwrap().restored =
-        Some(Declared { id: "true".to_owned(), ..Declared::default() });
+        Some(DeclaredRestore { id: "true".to_owned(), ..DeclaredRestore::default() });
     world.restart_controller();
     world.settle();
     world.set_cluster(Some(Cluster { restored: None, ..world.cluster.clone().unwrap() }));

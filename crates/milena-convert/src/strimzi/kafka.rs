@@ -81,11 +81,11 @@ fn reuse_cluster_ca<'a>(conversion: &mut Conversion<'a>, kafka: &Object<'a>, clu
         return kafka.field.remark(format!(
             "clients must trust the new CA in the ConfigMap {}, unless you add the Secrets {certificates} and {key} to the \
              input",
-            names::authority_config_map(&cluster.name)
+            names::ca_config_map(&cluster.name)
         ));
     };
     let data = Data::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), as_pkcs8(&key))]);
-    let secret = conversion.secrets.print(cluster.namespace, &names::authority_secret(&cluster.name), data);
+    let secret = conversion.secrets.print(cluster.namespace, &names::ca_secret(&cluster.name), data);
     // Strimzi's CA is valid for a year. These labels make the operator adopt and renew it.
     let labels = json!({ names::CLUSTER: cluster.name, names::COMPONENT: "authority", names::MANAGED_BY: "milena-operator" });
     if kafka.field.at("spec.clusterCa.generateCertificateAuthority").flag() != Some(false) {

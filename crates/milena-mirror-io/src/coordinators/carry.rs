@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use milena_coordinators::transactions::{PlaceholderKind, Producer};
-use milena_crds::mirror::{MirrorPlan, PartReport, Phase, Trouble};
+use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase, MirrorIssue};
 use milena_mirror::{
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
     topics::{first_few, warning_trouble},
@@ -121,7 +121,7 @@ impl Carrier {
             self.finding = None;
         }
         if matches!(plan.phase, Phase::Here | Phase::Returning) {
-            self.link.mirror.note(PART, plan, PartReport::default());
+            self.link.mirror.note(PART, plan, MirrorFindings::default());
             return std::future::pending().await;
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
@@ -139,12 +139,12 @@ impl Carrier {
     }
 
     fn report(&mut self, plan: &MirrorPlan, unfinished: Option<String>) {
-        let (mut report, is_in_round) = (PartReport::default(), plan.phase != Phase::Following);
+        let (mut report, is_in_round) = (MirrorFindings::default(), plan.phase != Phase::Following);
         self.finding.take_if(|(_, seen)| !is_in_round && seen.elapsed() >= FINDING_LIFETIME);
         if let Some((message, _)) = &self.finding {
             // Producers that are connected to the source are normal until a cutover is requested.
             let reason = "TransactionsAtSource".to_owned();
-            report.troubles.push(Trouble { reason, message: message.clone(), stops_cut: is_in_round });
+            report.troubles.push(MirrorIssue { reason, message: message.clone(), stops_cut: is_in_round });
             report.waits_for.push(message.clone());
         }
         if is_in_round {
@@ -155,7 +155,7 @@ impl Carrier {
         self.link.mirror.note(PART, plan, report);
     }
 
-    fn report_slow_ends(&self, report: &mut PartReport) {
+    fn report_slow_ends(&self, report: &mut MirrorFindings) {
         let (in_doubt, decided): (Vec<_>, Vec<_>) =
             slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
         let names = |ends: &[(Arc<str>, bool)]| first_few(ends.iter().map(|(id, _)| id));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use milena_coordinators::transactions::State;
-use milena_crds::mirror::{Blocker, MirrorPlan, PartReport, Phase, ReadyPartition, Trouble};
+use milena_crds::mirror::{Blocker, MirrorPlan, MirrorFindings, Phase, ReadyPartition, MirrorIssue};
 use milena_mirror::{
     coordinators::{OffsetFollower, Stage},
     topics::{blocking_trouble, first_few},
@@ -181,7 +181,7 @@ impl Follower {
                 long_transactions.clone().map(|message| blocking_trouble("TransactionsOpen", message)),
             );
         }
-        troubles.extend(self.refusal.iter().map(|refusal| Trouble {
+        troubles.extend(self.refusal.iter().map(|refusal| MirrorIssue {
             reason: "GroupsNotFollowing".to_owned(),
             message: format!("cannot mirror groups or transactions: {refusal}"),
             stops_cut: true,
@@ -191,7 +191,7 @@ impl Follower {
             if names.len() > NAMED_GROUPS {
                 names.splice(NAMED_GROUPS.., ["and others"]);
             }
-            troubles.push(Trouble {
+            troubles.push(MirrorIssue {
                 reason: "MembersAtSource".to_owned(),
                 message: format!(
                     "these groups have members that are connected to the source, which a cutover does not move: {}",
@@ -211,7 +211,7 @@ impl Follower {
         self.link.mirror.note(
             PART,
             plan,
-            PartReport { ready, waits_for, troubles, blockers, ..PartReport::default() },
+            MirrorFindings { ready, waits_for, troubles, blockers, ..MirrorFindings::default() },
         );
     }
 

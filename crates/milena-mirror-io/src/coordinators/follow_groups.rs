@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
 };
 use milena_admin::{Connection, Topics};
-use milena_coordinators::groups::{Error, OffsetChange, Told, classic::State};
+use milena_coordinators::groups::{Error, OffsetChange, SourceResponse, classic::State};
 use milena_mirror::coordinators::{LocalOffsets, OffsetFollower, SourceOffsets};
 use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
 use milena_protocol::messages::StreamsGroupDescribeRequest;
@@ -364,7 +364,7 @@ impl CoordinatorLink {
                         group.members.iter().filter(|id| !there.contains(id)).cloned().collect();
                     if !gone.is_empty() {
                         // If this fails, the member is removed when its local session expires.
-                        let _ = self.copy_members(&group.id, Told::Gone(gone)).await;
+                        let _ = self.copy_members(&group.id, SourceResponse::Gone(gone)).await;
                     }
                 }
             }

@@ -18,7 +18,7 @@ use kafka_protocol::{
 use milena_admin::{Connection, Error, Kafka};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
-use milena_crds::mirror::{Phase, Trouble};
+use milena_crds::mirror::{Phase, MirrorIssue};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{GroupCoordinator, show_topics};
 use parking_lot::Mutex;
@@ -244,10 +244,10 @@ impl CoordinatorLink {
     }
 
     /// Returns the recently reported troubles.
-    pub fn troubles(&self) -> Vec<Trouble> {
+    pub fn troubles(&self) -> Vec<MirrorIssue> {
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
-        let trouble = |(reason, (_, message)): (&&str, &(Instant, String))| Trouble {
+        let trouble = |(reason, (_, message)): (&&str, &(Instant, String))| MirrorIssue {
             reason: (*reason).to_owned(),
             message: message.clone(),
             stops_cut: false,

@@ -15,7 +15,7 @@ use kafka_protocol::{
 use milena_admin::Connection;
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
-    CopiedMember, Error, Response, Told,
+    CopiedMember, Error, Response, SourceResponse,
     classic::{JoinRequest, JoinResponse, JoinedMember, LeavingMember, LeftMember, State},
     consumer::{self, Heartbeat, JOINING},
     log::Partitions,
@@ -78,7 +78,7 @@ impl CoordinatorProxy {
             members: members.collect(),
         };
         if has_joined {
-            link.copy_members(&asked.group_id, Told::Joined(Box::new((member(), response.clone())))).await?;
+            link.copy_members(&asked.group_id, SourceResponse::Joined(Box::new((member(), response.clone())))).await?;
         }
         Ok((answer.error_code, response))
     }
@@ -96,7 +96,7 @@ impl CoordinatorProxy {
         call.check(answer.error_code)?;
         drop(call);
         let (member_id, generation_id) = (asked.member_id.to_string(), asked.generation_id);
-        let told = Told::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
+        let told = SourceResponse::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
         link.copy_members(&asked.group_id, told).await?;
         Ok(answer.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
     }
@@ -131,7 +131,7 @@ impl CoordinatorProxy {
         let of_group = |error: &Error| !matches!(error, Error::UnknownMemberId | Error::FencedInstanceId);
         call.check(left.iter().filter_map(|left| left.error).find(of_group).map_or(0, Error::code))?;
         let gone = left.iter().filter(|left| left.error.is_none()).map(|left| left.member.member_id.clone());
-        link.copy_members(group_id, Told::Gone(gone.collect())).await?;
+        link.copy_members(group_id, SourceResponse::Gone(gone.collect())).await?;
         Ok(left)
     }
 
@@ -182,7 +182,7 @@ impl CoordinatorProxy {
         let member_id = answer.member_id.as_ref().filter(|id| !id.is_empty()).unwrap_or(&asked.member_id);
         let (member_id, member_epoch) = (member_id.to_string(), answer.member_epoch);
         let told = Heartbeat { member_id, member_epoch, interval_ms: 0, assignment };
-        link.copy_members(group_id, Told::Heartbeat(Box::new((member.clone(), told)))).await?;
+        link.copy_members(group_id, SourceResponse::Heartbeat(Box::new((member.clone(), told)))).await?;
         Ok(answer)
     }
 
@@ -256,7 +256,7 @@ impl CoordinatorProxy {
         call.check(code)?;
         link.listed.lock().remove(group_id);
         let copied = link.copied_members(group_id).await;
-        link.copy_members(group_id, Told::Gone(copied.into_iter().map(|member| member.member_id).collect()))
+        link.copy_members(group_id, SourceResponse::Gone(copied.into_iter().map(|member| member.member_id).collect()))
             .await
     }
 
@@ -347,8 +347,8 @@ pub async fn leave_consumer_group(
 
 impl CoordinatorLink {
     /// Writes the source's response to a member to the group's local log.
-    pub async fn copy_members(&self, group_id: &str, told: Told) -> Result<(), NotProxied> {
-        let gathers = matches!(told, Told::Joined(_) | Told::Assigned { .. });
+    pub async fn copy_members(&self, group_id: &str, told: SourceResponse) -> Result<(), NotProxied> {
+        let gathers = matches!(told, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
         self.change_group(
             group_id,
             Box::new(move |coordinator, token, now_ms, effects| {

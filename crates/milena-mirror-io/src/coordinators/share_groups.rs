@@ -17,7 +17,7 @@ use milena_coordinators::{
     share_state::SharePartitionKey,
 };
 use milena_crds::{
-    mirror::{Blocker, Trouble},
+    mirror::{Blocker, MirrorIssue},
     settings::check_group,
 };
 use milena_mirror::{
@@ -109,7 +109,7 @@ impl ShareGroups {
     }
 
     /// Returns the condition that explains the limits of share group mirroring, if the source has share groups.
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn trouble(&self) -> Option<MirrorIssue> {
         let message = format!(
             "only the start offsets of these share groups are mirrored, and only while they have no members here: {}. Stop \
              their consumers at the source before you start them here, or records are delivered on both clusters",

@@ -391,7 +391,7 @@ impl CoordinatorLink {
     pub async fn look_up_settled(&self, id: &str) -> Result<Option<Transaction>, Error> {
         let rest = self.change(
             id,
-            Box::new(|here, token, now_ms, effects| here.wait_for_rest(id, token, now_ms, effects)),
+            Box::new(|here, token, now_ms, effects| here.wait_until_idle(id, token, now_ms, effects)),
         );
         match rest.await {
             Err(Error::TransactionalIdNotFound) => return Ok(None),

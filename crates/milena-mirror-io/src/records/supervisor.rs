@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use milena_crds::mirror::{Lag, MirrorPlan, PartReport, Phase, ReadyPartition};
+use milena_crds::mirror::{Lag, MirrorPlan, MirrorFindings, Phase, ReadyPartition};
 use milena_mirror::{
     records::{EndOffsets, Fault, Faults, Readiness},
     topics::claims::may_fetch,
@@ -170,7 +170,7 @@ impl Supervisor {
 
     fn report(&mut self, plan: &MirrorPlan) {
         let (records, now) = (&self.mirror.records, monotonic_ms());
-        let (mut report, mut faults) = (PartReport::default(), Faults::default());
+        let (mut report, mut faults) = (MirrorFindings::default(), Faults::default());
         let mut topics = BTreeMap::<Arc<str>, (Lag, i64)>::new();
         let mut slots = records.slots();
         // Sort, so that each report names the same partition first.

@@ -9,7 +9,7 @@ use kafka_protocol::{
 use milena_admin::{Cluster, Error, Result};
 use milena_auth::acl::Binding;
 use milena_control::quotas::{Quota, QuotaEntity, Whose};
-use milena_crds::mirror::{MirrorPlan, Phase, Trouble};
+use milena_crds::mirror::{MirrorPlan, Phase, MirrorIssue};
 use milena_mirror::topics::{
     acls::{SourceQuotas, shared_quota_changes, user_changes},
     blocking_trouble,
@@ -33,13 +33,13 @@ const DENIED_RETRY_DELAY: Duration = Duration::from_secs(30);
 pub struct AclSync {
     refused: Option<Instant>,
     quotas: SourceQuotas,
-    troubles: Vec<Trouble>,
+    troubles: Vec<MirrorIssue>,
 }
 
 impl AclSync {
     /// Syncs the mirror's KafkaUsers and shared quotas with the source. A cutover is retried if its last
     /// comparison fails temporarily.
-    pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<Trouble> {
+    pub async fn follow(&mut self, node: &Node, plan: &MirrorPlan, source: &Cluster) -> Vec<MirrorIssue> {
         if plan.phase != Phase::Holding
             && self.refused.is_some_and(|since| since.elapsed() < DENIED_RETRY_DELAY)
         {

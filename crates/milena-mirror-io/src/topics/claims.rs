@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use milena_admin::{Cluster, Result, Topics};
 use milena_control::cluster::Topic;
 use milena_crds::{
-    mirror::{ClaimOutcome, ComparedPartition, MirrorPlan, PartReport, TopicsReport},
+    mirror::{ClaimOutcome, ComparedPartition, MirrorPlan, MirrorFindings, TopicsReport},
     partition::PartitionKey,
 };
 use milena_mirror::topics::{
@@ -69,7 +69,7 @@ impl Claimer {
             let view = self.mirror.node.view();
             let (outcomes, pending) = self.block_writes(plan, &view);
             let topics = TopicsReport { claim_round: self.round, outcomes, ..TopicsReport::default() };
-            self.mirror.note(PART, plan, PartReport { topics, ..PartReport::default() });
+            self.mirror.note(PART, plan, MirrorFindings { topics, ..MirrorFindings::default() });
             drop(view);
             if plan.claims.topics.is_empty() {
                 return std::future::pending().await;

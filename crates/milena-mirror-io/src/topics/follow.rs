@@ -17,7 +17,7 @@ use milena_control::{
 };
 use milena_crds::{
     deleted::kept_for,
-    mirror::{MirrorPlan, PartReport, Phase, Trouble},
+    mirror::{MirrorPlan, MirrorFindings, Phase, MirrorIssue},
     moves::Moves,
     settings::Config,
 };
@@ -59,7 +59,7 @@ pub struct Follower {
     guard: DeletionGuard,
     recreated: BTreeMap<Arc<str>, Instant>,
     /// Rejected claims by local topic id, with the time and the reason.
-    refused: HashMap<Uuid, (Instant, Trouble)>,
+    refused: HashMap<Uuid, (Instant, MirrorIssue)>,
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
     unmirrored_configs: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
@@ -99,18 +99,18 @@ fn unresolved<'a>(differences: &'a [Difference<'_>]) -> impl Iterator<Item = &'a
     differences.iter().filter(|one| !matches!(one, Difference::CutOver(_))).map(Difference::name)
 }
 
-fn report(differences: &[Difference<'_>], troubles: Vec<Trouble>) -> PartReport {
+fn report(differences: &[Difference<'_>], troubles: Vec<MirrorIssue>) -> MirrorFindings {
     let names = first_few(unresolved(differences));
     let waits_for =
         (!names.is_empty()).then(|| format!("waiting for topics that differ from the source's: {names}"));
-    PartReport { waits_for: waits_for.into_iter().collect(), troubles, ..PartReport::default() }
+    MirrorFindings { waits_for: waits_for.into_iter().collect(), troubles, ..MirrorFindings::default() }
 }
 
-fn stopped_by(trouble: Trouble) -> PartReport {
-    PartReport {
+fn stopped_by(trouble: MirrorIssue) -> MirrorFindings {
+    MirrorFindings {
         waits_for: vec!["waiting for spec.source to point at the correct cluster".to_owned()],
         troubles: vec![trouble],
-        ..PartReport::default()
+        ..MirrorFindings::default()
     }
 }
 
@@ -133,14 +133,14 @@ impl Follower {
     }
 
     /// Compares the topics without changing anything. Another broker applies the changes.
-    pub async fn check(&self, plan: &MirrorPlan) -> Result<PartReport> {
+    pub async fn check(&self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let listing = requests::list_topics(&self.mirror.source().await?).await?;
         let view = self.mirror.node.view();
         Ok(compare(plan, &view.image, &listing).map_or_else(stopped_by, |found| report(&found, Vec::new())))
     }
 
     /// Compares the topics and applies the changes.
-    pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+    pub async fn follow(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         if let Some(report) = outdated_plan(plan, &self.mirror.node.view().image) {
             return Ok(report);
         }
@@ -187,7 +187,7 @@ impl Follower {
     }
 
     /// Tracks the differences, and returns a trouble for those that persist although no request failed.
-    fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<Trouble> {
+    fn note_differences(&mut self, differences: &[Difference<'_>]) -> Option<MirrorIssue> {
         let since = |name: &str| self.differing.get(name).copied().unwrap_or_else(Instant::now);
         self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
         let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
@@ -238,7 +238,7 @@ impl Follower {
         &mut self,
         pass: &ComparisonContext<'_>,
         unlisted: &[&Topic],
-        troubles: &mut Vec<Trouble>,
+        troubles: &mut Vec<MirrorIssue>,
     ) -> Result<ControlFlow<()>> {
         let mut fates = Vec::new();
         for some in unlisted.chunks(TOPICS_PER_REQUEST) {
@@ -298,7 +298,7 @@ impl Follower {
         &mut self,
         pass: &ComparisonContext<'_>,
         image: &ClusterImage,
-    ) -> Result<Vec<Trouble>> {
+    ) -> Result<Vec<MirrorIssue>> {
         let is_followed = |topic: &Topic| {
             belongs_to(pass.plan, topic)
                 && topic.follows(&pass.plan.name)
@@ -330,7 +330,7 @@ impl Follower {
                 self.unmirrored_configs.insert(topic.name.clone(), found.map(|(_, lacking)| lacking));
             }
         }
-        let mut troubles: Vec<Trouble> = run_concurrently(jobs).await.into_iter().flatten().collect();
+        let mut troubles: Vec<MirrorIssue> = run_concurrently(jobs).await.into_iter().flatten().collect();
         self.unmirrored_configs.retain(|name, found| {
             let should_report =
                 found.as_ref().map_or_else(|error| !error.is_retriable(), |lacking| !lacking.is_empty());
@@ -367,7 +367,7 @@ pub struct ComparisonContext<'a> {
 
 impl ComparisonContext<'_> {
     /// Creates the topics and partitions that exist only at the source.
-    pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<Trouble>> {
+    pub async fn add_missing(&self, differences: &[Difference<'_>]) -> Result<Vec<MirrorIssue>> {
         let missing = differences.iter().filter(|difference| matches!(difference, Difference::Missing(..)));
         let names: Vec<&str> = missing.map(Difference::name).collect();
         let described = requests::describe_configs(self.source, &names, None).await?;
@@ -439,7 +439,7 @@ impl ComparisonContext<'_> {
         peers: &Peers,
         here: &Topic,
         there: &SourceTopic,
-    ) -> Result<std::result::Result<(), Trouble>> {
+    ) -> Result<std::result::Result<(), MirrorIssue>> {
         let (view, name) = (self.node.view(), &*here.name);
         if requests::mirrors_this_cluster(self.source, name, &view.image.cluster_id).await? {
             let message = format!(
@@ -487,11 +487,11 @@ fn changes_for(
     theirs.changes_here(ours, Defaults { brokers: config.values.all(), min_in_sync, replicas })
 }
 
-fn not_followed(name: &str, refusal: &Refusal) -> Trouble {
+fn not_followed(name: &str, refusal: &Refusal) -> MirrorIssue {
     blocking_trouble("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
 }
 
-fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
+fn shrunk(here: &Topic, there: &SourceTopic) -> MirrorIssue {
     let (name, ours, theirs) = (&here.name, here.partition_count(), there.partitions());
     let message = format!(
         "topic {name} has {ours} partitions here and {theirs} at the source: it was re-created at the source, or its \
@@ -500,7 +500,7 @@ fn shrunk(here: &Topic, there: &SourceTopic) -> Trouble {
     blocking_trouble("PartitionsDiffer", message)
 }
 
-fn taken(here: &Topic) -> Trouble {
+fn taken(here: &Topic) -> MirrorIssue {
     let (name, other) = (&here.name, here.mirror.as_deref().unwrap_or_default());
     blocking_trouble(
         "TopicExists",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_admin::{Cluster, Error, Result};
 use milena_control::{Mirrored, cluster::Topic};
-use milena_crds::mirror::{MirrorPlan, PartReport, Phase};
+use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
 use milena_mirror::topics::{
     Listing, active_mirror, blocking_trouble, first_few, selects_topic, warning_trouble,
 };
@@ -35,7 +35,7 @@ impl TopicSync {
     }
 
     /// Compares the topics and applies the changes to the source.
-    pub async fn sync(&mut self, plan: &MirrorPlan) -> Result<PartReport> {
+    pub async fn sync(&mut self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let source = self.mirror.source().await?;
         let listing = requests::list_topics(&source).await?;
         let image = self.mirror.node.view().image.clone();
@@ -49,7 +49,7 @@ impl TopicSync {
         };
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
-        let (mut report, mut jobs) = (PartReport::default(), Vec::new());
+        let (mut report, mut jobs) = (MirrorFindings::default(), Vec::new());
         // Release excluded topics. A failback would wait for every topic that names the mirror, and these are
         // not written back.
         let is_left_out =

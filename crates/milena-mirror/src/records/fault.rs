@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_crds::mirror::Trouble;
+use milena_crds::mirror::MirrorIssue;
 
 /// Maximum number of additional partitions that a message names.
 const MAX_NAMED: usize = 5;
@@ -214,7 +214,7 @@ impl Faults {
     }
 
     /// Returns one trouble per reason, for the mirror's status.
-    pub fn troubles(&self) -> Vec<Trouble> {
+    pub fn troubles(&self) -> Vec<MirrorIssue> {
         let trouble = |(reason, gathered): (&&str, &FaultGroup)| {
             let FaultGroup { message, others, .. } = gathered;
             let message = match (others.join(", "), gathered.count - others.len()) {
@@ -222,7 +222,7 @@ impl Faults {
                 (named, 0) => format!("{message}. Also affected: {named}"),
                 (named, more) => format!("{message}. Also affected: {named} and {more} more"),
             };
-            Trouble { reason: (*reason).to_owned(), message, stops_cut: gathered.stops_cut }
+            MirrorIssue { reason: (*reason).to_owned(), message, stops_cut: gathered.stops_cut }
         };
         self.0.iter().map(trouble).collect()
     }

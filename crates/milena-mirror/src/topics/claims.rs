@@ -2,7 +2,7 @@
 //! of the same name. A claim is allowed only if it loses no local record.
 
 use milena_control::cluster::{ClusterImage, Topic};
-use milena_crds::mirror::{MirrorPlan, Trouble};
+use milena_crds::mirror::{MirrorPlan, MirrorIssue};
 
 use super::{SourceTopic, active_mirror, blocking_trouble, selects_topic, stays_local};
 pub use crate::deprecated::claims::*;
@@ -57,7 +57,7 @@ pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
 ///
 /// # Errors
 /// Returns a trouble that explains why the topic stays local and what to do.
-pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), Trouble> {
+pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]) -> Result<(), MirrorIssue> {
     let indexed = || (0..).zip(comparisons);
     let logs: Vec<LogEnds> = indexed().map(|(index, found)| logs_at_risk(here, index, found)).collect();
     check_claim(here, there, &logs)?;
@@ -98,7 +98,7 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
 ///
 /// # Errors
 /// Returns a trouble that explains why the topic stays local and what to do.
-pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), Trouble> {
+pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Result<(), MirrorIssue> {
     let name = &here.name;
     let advice =
         format!("The topic stays local. Delete it here to mirror it, or add \"!{name}\" to spec.topics");

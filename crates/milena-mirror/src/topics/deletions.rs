@@ -9,7 +9,7 @@ use std::{
 use kafka_protocol::{ResponseError, messages::MetadataResponse};
 use milena_control::cluster::Topic;
 use milena_crds::{
-    mirror::{MirrorPlan, Trouble},
+    mirror::{MirrorPlan, MirrorIssue},
     names,
 };
 use uuid::Uuid;
@@ -106,7 +106,7 @@ pub enum Review {
     /// Soft-delete the topics with these ids, if any, and continue.
     Proceed(Vec<Uuid>),
     /// Change nothing. The condition is `None` until the source has confirmed that the topics are gone.
-    Stop(Option<Trouble>),
+    Stop(Option<MirrorIssue>),
 }
 
 /// Stops a mirror whose source looks wiped, until the user confirms the deletions.

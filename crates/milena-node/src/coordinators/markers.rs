@@ -1,29 +1,15 @@
 //! Sends transaction markers to partition leaders and writes them to local partitions.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry}, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use kafka_protocol::{
-    ResponseError,
-    messages::{
-        ProducerId, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
-        write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
-        write_txn_markers_response::WritableTxnMarkerResult,
-    },
-    protocol::StrBytes,
-};
+use kafka_protocol::{ResponseError, messages::{ProducerId, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse, write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic}, write_txn_markers_response::WritableTxnMarkerResult}, protocol::StrBytes};
 use milena_control::cluster::ClusterImage;
-use milena_coordinators::transactions::{Marker, Topics, Untold};
+use milena_coordinators::transactions::{Marker, Topics, PendingMarkers};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::{
-    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard,
-};
+use super::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard};
 use crate::peers::PeerRequestError;
 
 /// Request version used between brokers.
@@ -39,13 +25,13 @@ const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 struct SendResult {
     leader: i32,
     /// Markers that were written.
-    done: Vec<Untold>,
+    done: Vec<PendingMarkers>,
     /// Markers that were sent but got no response.
-    lost: Vec<Untold>,
+    lost: Vec<PendingMarkers>,
 }
 
 /// Markers awaiting a response, by leader and transactional id.
-type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, Untold>>;
+type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, PendingMarkers>>;
 
 /// Sends a shard's markers while it is active, batching all pending markers per leader.
 pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
@@ -72,23 +58,23 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
 }
 
 /// Reports markers that may still be written late. They are resent with a higher epoch.
-fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[Untold]) {
+fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[PendingMarkers]) {
     if lost.is_empty() {
         return;
     }
     let _ = shard.act(|coordinator, now_ms, effects| {
-        lost.iter().for_each(|one| coordinator.lost(&one.id, one.marker, now_ms, effects));
+        lost.iter().for_each(|one| coordinator.retry_marker(&one.id, one.marker, now_ms, effects));
     });
 }
 
-fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[Untold]) {
+fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[PendingMarkers]) {
     if done.is_empty() {
         return;
     }
     let _ = shard.act(|coordinator, now_ms, effects| {
-        for Untold { id, marker, partitions } in done {
+        for PendingMarkers { id, marker, partitions } in done {
             for (topic, partitions) in partitions {
-                coordinator.told(id, *marker, topic, partitions, now_ms, effects);
+                coordinator.marker_written(id, *marker, topic, partitions, now_ms, effects);
             }
         }
     });
@@ -99,7 +85,7 @@ fn due(
     coordinators: &Coordinators,
     shard: &Shard<TransactionCoordinator>,
     owed: &InFlightMarkers,
-) -> BTreeMap<i32, Vec<Untold>> {
+) -> BTreeMap<i32, Vec<PendingMarkers>> {
     let mut all = Vec::new();
     shard.look(|coordinator| all.extend(coordinator.markers()));
     let view = coordinators.node.view();
@@ -112,15 +98,15 @@ fn due(
 /// Pending markers, grouped by the action they need.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct PendingMarkers {
-    by_leader: BTreeMap<i32, Vec<Untold>>,
+    by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
     /// Markers for deleted partitions.
-    gone: Vec<Untold>,
+    gone: Vec<PendingMarkers>,
     /// Markers that a former leader may read late. If it leads again by then, it would end the next transaction.
-    overtaken: Vec<Untold>,
+    overtaken: Vec<PendingMarkers>,
 }
 
 impl PendingMarkers {
-    fn of(all: Vec<Untold>, owed: &InFlightMarkers, leader: impl Fn(&str, i32) -> Leader) -> PendingMarkers {
+    fn of(all: Vec<PendingMarkers>, owed: &InFlightMarkers, leader: impl Fn(&str, i32) -> Leader) -> PendingMarkers {
         let mut due = PendingMarkers::default();
         for untold in all {
             let (mut leaders, mut deleted, mut is_overtaken) = (BTreeMap::new(), Topics::new(), false);
@@ -137,7 +123,7 @@ impl PendingMarkers {
                     to.entry(topic.clone()).or_default().insert(*index);
                 }
             }
-            let of = |partitions| Untold { id: untold.id.clone(), marker: untold.marker, partitions };
+            let of = |partitions| PendingMarkers { id: untold.id.clone(), marker: untold.marker, partitions };
             if !deleted.is_empty() {
                 due.gone.push(of(deleted));
             }
@@ -157,7 +143,7 @@ impl PendingMarkers {
 fn is_in_flight_elsewhere(
     owed: &InFlightMarkers,
     leader: i32,
-    untold: &Untold,
+    untold: &PendingMarkers,
     topic: &str,
     index: i32,
 ) -> bool {
@@ -189,7 +175,7 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     topic.partition(index).and_then(|state| state.leader).map_or(Leader::Unknown, Leader::Is)
 }
 
-async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<Untold>) -> SendResult {
+async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<PendingMarkers>) -> SendResult {
     let outcomes = if leader == coordinators.node.id {
         Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
     } else {
@@ -203,7 +189,7 @@ async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Ve
             for (one, codes) in untold.into_iter().zip(outcomes) {
                 let partitions = written(&one.partitions, &codes);
                 all_written &= partitions == one.partitions;
-                told.done.push(Untold { partitions, ..one });
+                told.done.push(PendingMarkers { partitions, ..one });
             }
         }
         Err(error) => {
@@ -233,7 +219,7 @@ fn codes(response: WriteTxnMarkersResponse) -> Vec<Codes> {
     response.markers.into_iter().map(of_marker).collect()
 }
 
-fn marker_of(untold: &Untold) -> WritableTxnMarker {
+fn marker_of(untold: &PendingMarkers) -> WritableTxnMarker {
     let topics = untold.partitions.iter().map(|(topic, partitions)| {
         WritableTxnMarkerTopic::default()
             .with_name(TopicName(StrBytes::from_string(topic.to_string())))
@@ -322,8 +308,8 @@ mod tests {
     use super::*;
 
     /// A marker for partition 0 of `t`.
-    fn untold(coordinator_epoch: i32) -> Untold {
-        Untold {
+    fn untold(coordinator_epoch: i32) -> PendingMarkers {
+        PendingMarkers {
             id: "id".into(),
             marker: Marker { producer: Producer { id: 7, epoch: 0 }, coordinator_epoch, is_commit: true },
             partitions: Topics::from([("t".into(), BTreeSet::from([0]))]),

@@ -154,7 +154,7 @@ impl Coordinators {
         request: &Request,
     ) -> Result<State, Refusal> {
         let asked = self.share_state.ask_at(index, |coordinator, token, now_ms, effects| {
-            coordinator.ask(key, request, token, now_ms, effects);
+            coordinator.handle(key, request, token, now_ms, effects);
         });
         asked.await.and_then(|answer| answer).map_err(refusal)
     }

@@ -15,7 +15,7 @@ use crate::node::Node;
 pub fn show_topics(coordinator: &mut GroupCoordinator, node: &Node) {
     let image = node.view().image.clone();
     // The address identifies the image, because the coordinator keeps the image alive.
-    coordinator.see_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
+    coordinator.update_topics(Arc::as_ptr(&image).addr(), || Arc::new(ImageTopics(image)));
 }
 
 struct ImageTopics(Arc<ClusterImage>);

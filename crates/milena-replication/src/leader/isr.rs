@@ -187,7 +187,7 @@ impl Leader {
             || self.others().any(|member| self.position(*member).is_none_or(|end| end < self.log_end))
             || self.state.replicas.iter().any(|id| self.may_join(*id).is_some())
             || (!self.state.elr.is_empty() && self.has_enough_in_sync())
-            || (self.pending.is_none() && self.state.has_arrived())
+            || (self.pending.is_none() && self.state.is_target_in_sync())
     }
 
     /// Returns whether `log_end` has reached both the high watermark and the start offset of this leader

@@ -323,7 +323,7 @@ impl World {
     fn illegal_write(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {
-            state.has_arrived() && state.leader.is_some_and(|leader| !state.removing.contains(&leader))
+            state.is_target_in_sync() && state.leader.is_some_and(|leader| !state.removing.contains(&leader))
         };
         let meddles = self.broken == Some(Broken::LeaderEndsMoves) && version.states.iter().any(may_end);
         meddles.then(|| ChunkWrite { chunk: CHUNK, create: false, spec: version.spec.clone() })
@@ -360,7 +360,7 @@ impl World {
                     new.leader_epoch = state.leader_epoch;
                 }
                 (Some(Broken::LeaderEndsMoves), Some(leader))
-                    if new == *state && new.has_arrived() && !new.removing.contains(&leader) =>
+                    if new == *state && new.is_target_in_sync() && !new.removing.contains(&leader) =>
                 {
                     new = ended(state);
                 }

@@ -2,8 +2,8 @@
 //! known states, and an operator recovers the latest state.
 
 use milena_controller::Cluster;
-use milena_crds::partition::{Generation, PartitionKey, PartitionState, Recollection};
-use milena_crds::restore::Declared;
+use milena_crds::partition::{Generation, PartitionKey, PartitionState, RememberedState};
+use milena_crds::restore::DeclaredRestore;
 use milena_internal::known_states::PartitionRequest;
 
 use super::checker::Violation;
@@ -22,7 +22,7 @@ pub struct KnownStateReport {
     pub broker: usize,
     pub generation: Generation,
     pub partition: usize,
-    pub recollection: Recollection,
+    pub recollection: RememberedState,
 }
 
 impl World {
@@ -108,7 +108,7 @@ impl World {
     pub fn cluster_at(&self, version: usize) -> Cluster {
         let brokers = i32::try_from(self.nodes.len()).unwrap();
         let declared = self.store.version(version).declared.clone();
-        let restored = declared.map(|text| Declared { id: text.clone(), text, ..Declared::default() });
+        let restored = declared.map(|text| DeclaredRestore { id: text.clone(), text, ..DeclaredRestore::default() });
         Cluster { brokers, restored, ..Cluster::default() }
     }
 
@@ -150,7 +150,7 @@ impl World {
             true => process.parts[partition].replica.freeze(known),
             false => known,
         };
-        let recollection = Recollection { state, refuses };
+        let recollection = RememberedState { state, refuses };
         self.trace(|| {
             format!("broker {broker} reports its last known state of partition {partition}: {recollection:?}")
         });
@@ -176,7 +176,7 @@ impl World {
             // Assume that the other brokers know no newer state instead of waiting for their responses.
             let facts = self.operators[at].facts.clone();
             for (other, lease) in facts.into_iter().filter(|(id, _)| usize::try_from(*id) != Ok(broker)) {
-                let nothing = Recollection { state: None, refuses: recollection.refuses };
+                let nothing = RememberedState { state: None, refuses: recollection.refuses };
                 self.operators[at].controller.apply_known_state(other, lease.generation, key, nothing);
             }
             return self.operators[at].controller.apply_known_state(

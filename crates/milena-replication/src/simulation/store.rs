@@ -128,7 +128,7 @@ impl Store {
     pub fn bring_back(&mut self) {
         let newest = self.version(self.newest());
         let states: Vec<PartitionState> =
-            newest.states.iter().map(|state| state.put_back([]).unwrap()).collect();
+            newest.states.iter().map(|state| state.restore_above([]).unwrap()).collect();
         let mut spec = newest.spec.clone();
         spec.partitions = states.iter().enumerate().map(|(at, state)| (key(at), state.to_string())).collect();
         self.versions.push(Rc::new(Version {

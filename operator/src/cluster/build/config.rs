@@ -32,7 +32,7 @@ pub fn config_map(cluster: &Resolved) -> Result<ConfigMap, serde_json::Error> {
 /// Builds the ConfigMap with the CA certificates that clients use to verify the brokers.
 pub fn authority(cluster: &Resolved, certificates: &str) -> ConfigMap {
     ConfigMap {
-        metadata: metadata(cluster, names::authority_config_map(&cluster.name)),
+        metadata: metadata(cluster, names::ca_config_map(&cluster.name)),
         data: Some(BTreeMap::from([("ca.crt".to_owned(), certificates.to_owned())])),
         ..ConfigMap::default()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_crds::mirror::{
-    ClientProperties, Lag, MirrorPlan, MirrorRecords, MirrorReport, MirrorSource, PartReport, Patterns,
+    ClientProperties, Lag, MirrorPlan, MirrorRecords, MirrorReport, MirrorSource, MirrorFindings, Patterns,
     Phase, ReadyPartition, Serving,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};
@@ -113,7 +113,7 @@ impl Fixture {
     /// those of the `late` topics.
     pub fn reports(&self, late: &[&str]) -> Reports {
         let report = |broker: i32| {
-            let mut found = PartReport::default();
+            let mut found = MirrorFindings::default();
             for (topic, key, state) in
                 self.partitions().into_iter().filter(|(.., state)| state.leader == Some(broker))
             {

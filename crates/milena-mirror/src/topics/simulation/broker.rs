@@ -18,7 +18,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::mirror::{
-    ClaimOutcome, ComparedPartition, MirrorPlan, MirrorReport, PartReport, Phase, ReadyPartition,
+    ClaimOutcome, ComparedPartition, MirrorPlan, MirrorReport, MirrorFindings, Phase, ReadyPartition,
 };
 use uuid::Uuid;
 
@@ -42,7 +42,7 @@ struct Tasks {
     deletions: Deletions,
     guard: DeletionGuard,
     /// The result of the last comparison of topics, with the phase and round of its plan.
-    compared: Option<((Phase, i64), PartReport)>,
+    compared: Option<((Phase, i64), MirrorFindings)>,
     blocked: BTreeSet<Key>,
     claim_round: i64,
     outcomes: BTreeMap<ComparedPartition, ClaimOutcome>,
@@ -217,7 +217,7 @@ impl Broker {
     pub fn compare_topics(&mut self, source: &Source, store: &mut Store, ledger: &mut Ledger) {
         for plan in self.image.mirrors.clone().values() {
             let report = match plan.phase {
-                Phase::Here | Phase::Returning => PartReport::default(),
+                Phase::Here | Phase::Returning => MirrorFindings::default(),
                 _ => outdated_plan(plan, &self.image)
                     .unwrap_or_else(|| self.follow(plan, source, store, ledger)),
             };
@@ -232,14 +232,14 @@ impl Broker {
         source: &Source,
         store: &mut Store,
         ledger: &mut Ledger,
-    ) -> PartReport {
+    ) -> MirrorFindings {
         let (image, listing) = (self.image.clone(), Listing::of(&metadata(source, None)));
         let differences = compare(plan, &image, &listing).unwrap();
         let unresolved = differences.iter().filter(|one| !matches!(one, Difference::CutOver(_)));
-        let mut report = PartReport {
+        let mut report = MirrorFindings {
             waits_for: unresolved.map(|one| one.name().to_owned()).collect(),
             troubles: Vec::from_iter(skipped_after_cutover(&differences)),
-            ..PartReport::default()
+            ..MirrorFindings::default()
         };
         let mut fates = Vec::new();
         for difference in &differences {

@@ -5,8 +5,8 @@
 //! have a Milena equivalent. Two invariants hold:
 //!
 //! - No field is dropped silently: every field that is not consumed produces a [`Note`].
-//! - Dropping a field never widens access. A listener whose authentication is unsupported is dropped
-//!   entirely, and a user with an invalid deny rule loses all ACLs.
+//! - Dropping a field never widens access. A listener whose authentication is unsupported or whose private
+//!   exposure cannot be reproduced is dropped entirely, and a user with an invalid deny rule loses all ACLs.
 
 mod listeners;
 mod mirror;
@@ -97,6 +97,8 @@ struct Conversion<'a> {
     /// The parsed entries of [`Options::client`].
     client: Vec<(&'a str, Field<'a>)>,
     secrets: Secrets<'a>,
+    /// The name and namespace of each Strimzi Kafka in the input.
+    source_clusters: Vec<(&'a str, Option<&'a str>)>,
     objects: Vec<Value>,
     mirrors: Vec<Value>,
 }
@@ -108,19 +110,18 @@ struct Conversion<'a> {
 pub fn convert(inputs: &[Input], options: &Options) -> Result<Converted, Unreadable> {
     check(options)?;
     let (documents, client) = (read_all(inputs)?, read_all(&options.client)?);
-    let of_kind = |is_properties| {
-        let fitting = documents.iter().filter(move |document| document.is_properties == is_properties);
-        fitting.map(Document::field).collect::<Vec<_>>()
-    };
+    let (property_files, resources): (Vec<_>, Vec<_>) =
+        documents.iter().partition(|document| document.is_properties);
     let mut conversion = Conversion {
         options,
         client: client.iter().flat_map(|document| document.field().entries()).collect(),
         secrets: Secrets::default(),
+        source_clusters: Vec::new(),
         objects: Vec::new(),
         mirrors: Vec::new(),
     };
-    strimzi::convert(&mut conversion, &of_kind(false))?;
-    properties::convert(&mut conversion, &of_kind(true));
+    strimzi::convert(&mut conversion, &resources.into_iter().map(Document::field).collect::<Vec<_>>())?;
+    properties::convert(&mut conversion, &property_files);
     if conversion.mirrors.is_empty() && (options.source.is_some() || !client.is_empty()) {
         conversion.add_mirror_from_options()?;
     }

@@ -38,6 +38,7 @@ impl Listener<'_> {
 /// Builds `spec.listeners`. If no listener can be converted, returns a SCRAM listener, because omitting the
 /// field would allow unauthenticated access.
 pub fn convert(listeners: &[Listener<'_>], all: Field<'_>) -> Vec<Value> {
+    let listeners: Vec<_> = listeners.iter().filter(|listener| !listener.field.is_left_out()).collect();
     if listeners.is_empty() {
         all.remark(
             "no listener can be converted; the KafkaCluster gets a listener with TLS and SCRAM on port 9093",

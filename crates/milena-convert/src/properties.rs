@@ -4,9 +4,11 @@ mod listeners;
 mod mirror_maker;
 mod server;
 
+use std::path::Path;
+
 use milena_crds::settings::broker_setting;
 
-use crate::{Conversion, tree::Field};
+use crate::{Conversion, read::Document, tree::Field};
 
 pub const NO_CONNECT: &str =
     "not needed: a mirror runs inside the brokers and syncs topics, configs, ACLs and offsets";
@@ -15,11 +17,14 @@ pub const SAME_NAMES: &str =
 /// Config keys that identify a broker's file although they are not Milena configs.
 const BROKER_ONLY_KEYS: &[&str] =
     &["broker.id", "node.id", "process.roles", "log.dirs", "log.dir", "zookeeper.connect", "listeners"];
+/// The `log.dirs` values of the sample files that Kafka ships.
+const SAMPLE_LOG_DIRS: &[&str] = &["/tmp/kafka-logs", "/tmp/kraft-broker-logs", "/tmp/kraft-combined-logs"];
 
 /// Converts all properties files. All broker files are assumed to belong to one cluster.
-pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
+pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[&'a Document<'_>]) {
     let mut brokers = Vec::new();
-    for file in files.iter().copied() {
+    for document in documents {
+        let file = document.field();
         let has = |name: &str| file.get(name).is_given();
         let is_controller = file.get("process.roles").peek().is_some_and(|roles| !roles.contains("broker"));
         if has("clusters") {
@@ -33,14 +38,44 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, files: &[Field<'a>]) {
             .iter()
             .any(|(name, _)| BROKER_ONLY_KEYS.contains(name) || broker_setting(name).is_some())
         {
-            brokers.push(file);
+            brokers.push((Path::new(document.file), file));
         } else {
             file.leave_out(
                 "this file contains neither Kubernetes resources nor a broker or MirrorMaker 2 config",
             );
         }
     }
-    server::convert(conversion, &brokers);
+    server::convert(conversion, &without_samples(brokers));
+}
+
+/// Drops the unedited samples in Kafka's `config` folder, and puts the file that most likely describes the cluster first.
+fn without_samples<'a>(mut files: Vec<(&Path, Field<'a>)>) -> Vec<Field<'a>> {
+    files.sort_by_key(|(path, file)| {
+        (is_sample(*file), !path.ends_with("server.properties"), path.components().count())
+    });
+    let Some(((path, first), others)) = files.split_first() else { return Vec::new() };
+    let mut kept = vec![*first];
+    for (_, file) in others {
+        // Kafka's quickstart copies the sample for each further broker, and adds a suffix to its directory.
+        if is_sample(*file) && !log_dirs(*first).starts_with(log_dirs(*file)) {
+            file.leave_out(format!("this looks like one of Kafka's sample files; using {}", path.display()));
+        } else {
+            kept.push(*file);
+        }
+    }
+    kept
+}
+
+fn is_sample(file: Field<'_>) -> bool {
+    SAMPLE_LOG_DIRS.contains(&log_dirs(file))
+        && file.get("log.retention.hours").peek().is_none_or(|hours| hours == "168")
+        && ["ms", "minutes", "bytes"]
+            .iter()
+            .all(|unit| !file.get(&format!("log.retention.{unit}")).is_given())
+}
+
+fn log_dirs(file: Field<'_>) -> &str {
+    file.get("log.dirs").peek().unwrap_or_default()
 }
 
 /// Splits a comma-separated value.

@@ -2,6 +2,7 @@
 
 mod brokers;
 mod connect;
+mod exposure;
 mod kafka;
 mod listeners;
 mod mirror_maker;
@@ -144,6 +145,7 @@ pub fn convert<'a>(conversion: &mut Conversion<'a>, documents: &[Field<'a>]) -> 
     for pool in of_kind("KafkaNodePool").into_iter().filter(|pool| pool.kafka(&kafkas).is_none()) {
         pool.field.leave_out("its Kafka resource is not in the input");
     }
+    conversion.source_clusters = kafkas.iter().map(|kafka| (kafka.name, kafka.namespace)).collect();
     let mut targets: Vec<Target<'a>> = Vec::new();
     for (place, kafka) in kafkas.iter().enumerate() {
         let members = |kind| {

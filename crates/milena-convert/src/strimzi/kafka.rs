@@ -27,7 +27,9 @@ pub fn convert<'a>(
     let own = kafka.field.at("spec.kafka");
     let mut spec = brokers::convert(kafka, pools, &cluster.name);
     let all = own.get("listeners");
-    let served = Context { kafka, cluster, secrets: &mut conversion.secrets }.listeners(all);
+    let templates = [own].into_iter().chain(pools.iter().map(|pool| pool.field.get("spec")));
+    let templates = templates.map(|parent| parent.get("template")).collect();
+    let served = Context { kafka, cluster, templates, secrets: &mut conversion.secrets }.listeners(all);
     set(Some(&mut spec), "listeners", listeners::convert(&served, all.or(kafka.field)).into());
     set(Some(&mut spec), "config", settings::convert(own.get("config").entries(), settings::BROKERS));
     let super_users = super_users(own.get("authorization"));

@@ -3,7 +3,7 @@
 use milena_admin::jaas_options;
 use serde_json::{Value, json};
 
-use super::Object;
+use super::{Object, exposure::Exposure};
 use crate::{
     listeners::{ANY_AUDIENCE, Listener, oauth},
     objects::{Target, compact, set},
@@ -25,11 +25,13 @@ const NO_CLAIM_CHECK: &str =
 pub struct Context<'a, 'b> {
     pub kafka: &'b Object<'a>,
     pub cluster: &'b Target<'a>,
+    /// The `template` fields of the Kafka and its node pools.
+    pub templates: Vec<Field<'a>>,
     pub secrets: &'b mut Secrets<'a>,
 }
 
 impl<'a> Context<'a, '_> {
-    /// Returns the listeners that can be converted.
+    /// Returns the listeners with supported authentication. The mirror can use them even if they are marked as omitted.
     pub fn listeners(&mut self, all: Field<'a>) -> Vec<Listener<'a>> {
         if !all.is_list() {
             let given = FIXED.iter().filter(|(name, ..)| all.get(name).is_given());
@@ -54,10 +56,11 @@ impl<'a> Context<'a, '_> {
             "internal" | "cluster-ip" => None,
             "nodeport" | "loadbalancer" => Some(kind),
             _ => {
-                field
-                    .get("type")
-                    .remark("converted to type loadbalancer: clients connect through one load balancer");
-                Some("loadbalancer")
+                field.get("type").remark(
+                    "converted to type internal, because a load balancer could be reachable from more networks: set the \
+                     type to loadbalancer or nodeport to expose it",
+                );
+                None
             }
         };
         let authentication = match self.authentication(field.get("authentication"), tls) {
@@ -65,7 +68,14 @@ impl<'a> Context<'a, '_> {
             // Drop the whole listener, because without its authentication it would be open to everyone.
             Err(why) => return field.reject(why),
         };
-        let configuration = self.configuration(field, kind, tls);
+        if authentication.is_null() && field.get("networkPolicyPeers").is_given() {
+            field.leave_out(
+                "only its network policy protects it: set the Helm value networkPolicy.clients, then add the listener",
+            );
+        }
+        let exposure = outside.map_or(Ok(Exposure::default()), |_| Exposure::read(field, &self.templates));
+        let exposure = exposure.map_err(|why| field.leave_out(why)).unwrap_or_default();
+        let configuration = self.configuration(field, kind, tls, &exposure);
         Some(Listener { field, name: name.to_owned(), port, outside, tls, authentication, configuration })
     }
 
@@ -123,7 +133,13 @@ impl<'a> Context<'a, '_> {
         Ok(way)
     }
 
-    fn configuration(&mut self, listener: Field<'a>, kind: &str, tls: bool) -> Value {
+    fn configuration(
+        &mut self,
+        listener: Field<'a>,
+        kind: &str,
+        tls: bool,
+        exposure: &Exposure<'_>,
+    ) -> Value {
         let field = listener.get("configuration");
         let own = field.get("brokerCertChainAndKey");
         let certificate = match own.get("secretName").text_up_to(253) {
@@ -141,11 +157,6 @@ impl<'a> Context<'a, '_> {
         let names: Vec<_> =
             names.chain(listener.at("overrides.bootstrap.address").text()).take(100).collect();
         bootstrap.get("host").leave_out("this host name points to Strimzi's brokers while both clusters run");
-        for (name, annotation) in bootstrap.get("annotations").entries() {
-            if name.starts_with("external-dns.") {
-                annotation.leave_out("this host name points to Strimzi's brokers while both clusters run");
-            }
-        }
         let only = |name: &str, kinds: &[&str]| {
             if kinds.contains(&kind) { field.get(name) } else { Field::default() }
         };
@@ -153,8 +164,8 @@ impl<'a> Context<'a, '_> {
             field.get("ipFamilies").items().into_iter().filter_map(|family| family.one_of(&["IPv4", "IPv6"]));
         compact(json!({
             "brokerCertChainAndKey": certificate,
-            "bootstrap": compact(json!({ "alternativeNames": names, "annotations": bootstrap.get("annotations").text_map() })),
-            "loadBalancerSourceRanges": only("loadBalancerSourceRanges", &["loadbalancer"]).texts(),
+            "bootstrap": compact(json!({ "alternativeNames": names, "annotations": exposure.annotations })),
+            "loadBalancerSourceRanges": (kind == "loadbalancer").then_some(&exposure.source_ranges),
             "loadBalancerClass": only("class", &["loadbalancer"]).text_up_to(317),
             "externalTrafficPolicy": only("externalTrafficPolicy", &["loadbalancer", "nodeport"]).one_of(&["Cluster", "Local"]),
             "ipFamilyPolicy": field.get("ipFamilyPolicy").one_of(&["SingleStack", "PreferDualStack", "RequireDualStack"]),

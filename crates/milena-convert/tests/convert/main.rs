@@ -4,6 +4,7 @@
 
 mod corrupted;
 mod encodings;
+mod safety;
 
 use std::{fs, path::PathBuf, process::Command};
 

@@ -20,13 +20,29 @@ pub fn convert<'a>(
     let spec = connect.field.get("spec");
     let first = address.split(',').next().unwrap_or_default().trim();
     let (host, port) = first.rsplit_once(':').unwrap_or((first, ""));
-    let of_strimzi = host.split_once("-kafka-bootstrap");
-    let Some(cluster) = conversion.options.cluster.clone().or(of_strimzi.map(|(name, _)| cluster_name(name)))
-    else {
+    let service = strimzi_service(host);
+    let is_converted = |(name, namespace): (&str, Option<&str>)| {
+        let namespace = namespace.or(connect.namespace);
+        conversion.source_clusters.iter().any(|(known, known_namespace)| {
+            *known == name && namespace.zip(*known_namespace).is_none_or(|(one, other)| one == other)
+        })
+    };
+    let has_no_kafka = conversion.source_clusters.is_empty();
+    let cluster = conversion.options.cluster.clone().or(service.map(|(name, _)| cluster_name(name)));
+    let Some(cluster) = cluster.filter(|_| has_no_kafka || service.is_some_and(is_converted)) else {
+        if !has_no_kafka {
+            spec.get("bootstrapServers").remark(
+                "workers keep using this address, because it is not a Service of a Kafka in the input",
+            );
+        }
         let settings = client_settings(conversion, connect).into_iter();
         config.extend(settings.map(|(name, value)| (name, value.into())));
         return json!({ "bootstrapServers": address });
     };
+    if has_no_kafka {
+        spec.get("bootstrapServers")
+            .remark(format!("workers use the KafkaCluster {cluster} instead of this address"));
+    }
     let is_cluster = |one: &&Value| {
         one.get("kind").is_some_and(|kind| kind == "KafkaCluster")
             && one.pointer("/metadata/name").is_some_and(|name| *name == cluster)
@@ -37,7 +53,7 @@ pub fn convert<'a>(
         .into_iter()
         .flatten()
         .find(|one| one.get("port").and_then(Value::as_u64) == port.parse().ok());
-    let namespace = of_strimzi.and_then(|(_, rest)| rest.split('.').nth(1));
+    let namespace = service.and_then(|(_, namespace)| namespace);
     let namespace = namespace.filter(|other| {
         conversion.options.namespace.is_none() && connect.namespace.is_some_and(|own| own != *other)
     });
@@ -53,6 +69,22 @@ pub fn convert<'a>(
         "listener": at_port.and_then(|one| one.get("name")),
         "user": user(conversion, spec.get("authentication")),
     }))
+}
+
+/// Returns the Strimzi cluster and namespace that `host` refers to, if it is the name of one of its Services or pods.
+fn strimzi_service(host: &str) -> Option<(&str, Option<&str>)> {
+    let labels: Vec<_> = host.split('.').collect();
+    let labels = match labels.as_slice() {
+        [_pod, rest @ ..] if rest.first().is_some_and(|service| service.ends_with("-kafka-brokers")) => rest,
+        all => all,
+    };
+    let (service, namespace) = match labels {
+        [service] => (service, None),
+        [service, namespace] | [service, namespace, "svc", ..] => (service, Some(*namespace)),
+        _ => return None,
+    };
+    let (cluster, suffix) = service.rsplit_once("-kafka-")?;
+    (suffix == "brokers" || suffix.ends_with("bootstrap")).then_some((cluster, namespace))
 }
 
 /// Returns the converted KafkaUser for this authentication, so that workers gain no additional permissions.

@@ -1,0 +1,101 @@
+//! Carries over the settings that keep a listener private. If that is impossible, the listener is omitted.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use crate::tree::Field;
+
+/// Parts of annotation keys that give one Service its own name or address. Strimzi's Services keep these while both clusters
+/// run.
+const IDENTITY_KEYS: &[&str] = &[
+    "external-dns.",
+    "dns-label-name",
+    "hostname",
+    "load-balancer-name",
+    "pip-name",
+    "eip-allocations",
+    "load-balancer-ip",
+    "loadbalancerips",
+    "ipv4",
+    "ipv6-addresses",
+    "lb-ipam",
+    "/ips",
+];
+
+/// The settings of all Services of one external listener.
+#[derive(Default)]
+pub struct Exposure<'a> {
+    /// Milena gives the same annotations to every Service of a listener.
+    pub annotations: BTreeMap<&'a str, &'a str>,
+    pub source_ranges: Vec<&'a str>,
+    has_private_address: bool,
+}
+
+impl<'a> Exposure<'a> {
+    /// Merges the settings of `listener` with the Service templates of the Kafka and its node pools.
+    ///
+    /// # Errors
+    /// The reason why the converted listener could be reachable from more networks than the original.
+    pub fn read(listener: Field<'a>, templates: &[Field<'a>]) -> Result<Exposure<'a>, &'static str> {
+        let mut exposure = Exposure::default();
+        let (config, overrides) = (listener.get("configuration"), listener.get("overrides"));
+        let services: Vec<_> = templates
+            .iter()
+            .flat_map(|template| [template.get("externalBootstrapService"), template.get("perPodService")])
+            .collect();
+        for service in &services {
+            exposure.add_annotations(service.at("metadata.annotations"))?;
+        }
+        for parent in [config, overrides] {
+            for service in [parent.get("bootstrap")].into_iter().chain(parent.get("brokers").items()) {
+                exposure.add_annotations(service.get("annotations").or(service.get("dnsAnnotations")))?;
+                exposure.note_addresses(service.get("loadBalancerIP").peek().unwrap_or_default());
+            }
+        }
+        exposure.add_annotations(config.get("perBrokerAnnotationsTemplate"))?;
+        for parent in [config].into_iter().chain(services) {
+            exposure.add_source_ranges(parent.get("loadBalancerSourceRanges").texts())?;
+        }
+        let mut texts = exposure.annotations.iter().flat_map(|(key, value)| [key, value]);
+        if exposure.has_private_address && !texts.any(|text| text.to_lowercase().contains("internal")) {
+            return Err(
+                "only its fixed private addresses keep it private, and Strimzi's Services still use them",
+            );
+        }
+        Ok(exposure)
+    }
+
+    fn add_annotations(&mut self, annotations: Field<'a>) -> Result<(), &'static str> {
+        for (key, field) in annotations.entries() {
+            let Some(value) = field.text() else { continue };
+            if IDENTITY_KEYS.iter().any(|part| key.to_lowercase().contains(part)) {
+                self.note_addresses(value);
+                field.leave_out("this name or address belongs to Strimzi's Service while both clusters run");
+            } else if value.contains("{node") || *self.annotations.entry(key).or_insert(value) != value {
+                return Err(
+                    "its Services have different values for an annotation, and dropping the annotation could make them \
+                     public: give all of them the same value",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn add_source_ranges(&mut self, ranges: Vec<&'a str>) -> Result<(), &'static str> {
+        if self.source_ranges.is_empty() {
+            self.source_ranges = ranges;
+        } else if !ranges.is_empty() && ranges != self.source_ranges {
+            return Err(
+                "its Services have different loadBalancerSourceRanges: give all of them the same ranges",
+            );
+        }
+        Ok(())
+    }
+
+    fn note_addresses(&mut self, list: &str) {
+        let mut addresses = list.split(',').filter_map(|address| address.trim().parse().ok());
+        self.has_private_address |= addresses.any(|address| match address {
+            IpAddr::V4(address) => address.is_private(),
+            IpAddr::V6(address) => address.is_unique_local(),
+        });
+    }
+}

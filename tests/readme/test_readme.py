@@ -1,6 +1,7 @@
-"""What the manual shows is so: its commands run, their output is as printed, its links lead somewhere."""
+"""Checks that the manual's commands work, that their output is as documented, and that its links and YAML are valid."""
 
 import dataclasses
+import itertools
 import json
 import os
 import re
@@ -13,19 +14,32 @@ from harness import wait
 from harness.broker import BINARY, Broker
 from harness.mirror import ApacheKafka
 
-import page
-from page import REPOSITORY
+import manual
+from manual import REPOSITORY
 from walk import Walk
 
-# Commands that are in no walk, and what runs them instead.
+# The ports that each walk in standalone mode needs.
+STANDALONE_WALKS = {"standalone": (9092,), "basics": (9092,), "zookeeper": (9092, 2181)}
+WALKS = (*STANDALONE_WALKS, "migrating", "kubernetes", "operations")
+# Prefixes of commands that are in no walk, and the test that covers each instead. A Python block is identified by its
+# first line.
 ELSEWHERE = {
     "cargo run -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
-    "cargo run ": "test_one_command_runs_the_broker",
-    "cargo test --workspace": "test_one_command_runs_the_tests",
+    "cargo run ": "test_cargo_run_starts_the_broker",
+    "cargo test --workspace": "test_gate_runs_the_documented_test_command",
     "cargo install --path crates/milena": "crates/milena/tests",
-    "kubectl run python-1": "the walk's Python programs, run where pods are; this takes an image from the internet",
-    "docker buildx build --platform": "nothing: it pushes to a registry",
-    "minikube image load": "nothing: the test cluster loads images as kind does",
+    "cargo install --path broker": "the packages stage of .ci/run",
+    "pip install kafka-python": "the walks' Python blocks, which use an installed kafka-python",
+    "pip install ./pytest-milena": "tests/clients/test_fixture.py",
+    "import pytest": "tests/clients/test_fixture.py",
+    "kubectl run python-1": "the Python blocks of the kubernetes walk; this command would pull an image",
+    "docker build --target kafka": "tests/containers/dockerfile",
+    "docker tag milena.dev/kafka:dev": "not tested: it only renames the image",
+    "docker compose ": "tests/containers/test_compose.py",
+    "docker buildx build --platform": "not tested: it pushes to a registry",
+    "minikube image load": "not tested: the test cluster loads images as kind does",
+    "helm install milena charts/milena": "the kubernetes walk, with --set instead of a values file",
+    "helm test milena": "tests/cluster/test_a_install.py",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_b_objects.py",
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_i_lost_node.py",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_l_restore.py",
@@ -33,50 +47,59 @@ ELSEWHERE = {
     "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_d_monitoring.py",
     "milena topics deleted": "tests/cluster/test_e_deletion.py",
     "milena topics restore": "tests/cluster/test_e_deletion.py",
-    "cp 00000000000000004711": "nothing: it gives the file a name that Kafka's tool takes",
-    "kafka-dump-log.sh --files /tmp/": "the walk on a laptop, with a segment",
+    "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
+    "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",
     "kafka-acls.sh": "tests/clients/test_rights.py",
     "milena-broker --tls": "tests/clients/test_tls.py",
 }
-# What stands around a part of a KafkaCluster that the manual shows alone, by the part's first key, and how far it is indented.
+
 CLUSTER = "apiVersion: milena.dev/v1alpha1\nkind: KafkaCluster\nmetadata: {name: shown}\n"
 STORAGE = "  storage: {size: 1Gi}\n"
 LISTENER = "  - name: shown\n    port: 9093\n    type: loadbalancer\n    tls: true\n"
-PARTS = {
+# The prefix, indentation and suffix that complete a fragment of a KafkaCluster, by the fragment's first key.
+FRAGMENTS = {
     "spec": (CLUSTER, "", STORAGE),
     "listeners": (CLUSTER + "spec:\n", "  ", STORAGE),
     "configuration": (CLUSTER + "spec:\n  listeners:\n" + LISTENER, "    ", STORAGE),
 }
-IN_KUBERNETES = ("connect.yaml", "secure.yaml")
-# A part of a pod, which tests/cluster/test_g_identity.py runs.
-POD = "spec:\n  serviceAccountName:"
-# An object that only Strimzi takes.
+# Files in examples/ that need Kubernetes.
+KUBERNETES_EXAMPLES = ("connect.yaml", "production.yaml", "secure.yaml")
 STRIMZI = "apiVersion: kafka.strimzi.io/"
+# YAML that the test cluster cannot validate.
+FOREIGN_YAML = (
+    STRIMZI,
+    "apiVersion: argoproj.io/",
+    "apiVersion: helm.toolkit.fluxcd.io/",
+    "apiVersion: keda.sh/",
+    # A Compose file.
+    "services:",
+    # A fragment of a pod, which tests/cluster/test_g_identity.py runs.
+    "spec:\n  serviceAccountName:",
+)
+CHART = REPOSITORY / "charts/milena"
+TOP_LEVEL_KEY = re.compile(r"^(\w+):", re.MULTILINE)
 
 
-def tool(variable):
-    """The program that the variable names; without it the test is left out, or fails in CI."""
-    named = os.environ.get(variable, "")
-    if os.access(named, os.X_OK):
-        return named
+def require_tool(variable):
+    """Returns the program that an environment variable names. Without one, skips the test, or fails it in CI."""
+    program = os.environ.get(variable, "")
+    if os.access(program, os.X_OK):
+        return program
     if os.environ.get("CI"):
-        pytest.fail(f"{variable} names no program")
-    pytest.skip(f"{variable} names no program")
+        pytest.fail(f"{variable} is not set to an executable")
+    pytest.skip(f"{variable} is not set to an executable")
 
 
 def steps(walk):
-    return [block for block in page.blocks() if block.walk == walk]
+    found = [block for block in manual.blocks() if block.walk == walk]
+    assert found, f"the manual has no blocks of the walk {walk}"
+    return found
 
 
-def whole_object(text):
-    """The object that the manual shows, or to which the shown part belongs."""
-    if text.startswith("networkPolicy:"):
-        # Values of the chart: what they make.
-        command = ["helm", "template", REPOSITORY / "charts/milena", "--values=-", "--show-only=templates/networkpolicy.yaml"]
-        values = text.replace("[kafka]", "[default]")
-        return subprocess.run(command, input=values, capture_output=True, text=True, check=True).stdout
-    before, indentation, after = PARTS.get(text.partition(":")[0], ("", "", ""))
-    return before + textwrap.indent(text, indentation) + after
+def commands(block):
+    """Returns the commands of a shell block, or the first line of a Python block."""
+    lines = [line for line in block.text.replace("\\\n", "").splitlines() if line and not line.startswith("#")]
+    return {"sh": lines, "python": lines[:1]}.get(block.language, [])
 
 
 def link(folder, *paths):
@@ -84,56 +107,65 @@ def link(folder, *paths):
         (folder / path).symlink_to(REPOSITORY / path)
 
 
-def test_every_command_is_run():
-    for block in page.blocks():
-        assert block.walk in ("", "laptop", "kubernetes", "operations", "migrating"), f"{block.where}: no walk {block.walk}"
-        for line in block.text.splitlines() if block.walk == "" and block.language in ("sh", "python") else ():
-            assert any(line.startswith(known) for known in ELSEWHERE), f"{block.where}: nothing runs '{line}'"
+def test_every_command_is_tested():
+    blocks = manual.blocks()
+    assert [f"{block.location}: {block.walk}" for block in blocks if block.walk not in ("", *WALKS)] == []
+    in_walks = {command for block in blocks if block.walk and block.language == "sh" for command in commands(block)}
+    untested = [
+        f"{block.location}: {command}"
+        for block in blocks
+        if not block.walk and not block.indented
+        for command in commands(block)
+        if command not in in_walks and not command.startswith(tuple(ELSEWHERE))
+    ]
+    assert not untested, "add these commands to a walk or to ELSEWHERE:\n" + "\n".join(untested)
 
 
-def test_links_lead_somewhere():
-    assert page.dead_links() == []
+def test_links_resolve():
+    broken = manual.broken_links()
+    assert not broken, "\n".join(broken)
 
 
-def test_one_command_runs_the_broker():
-    """`cargo run` with nothing behind it is the broker: the one program of the workspace's only default member."""
+def test_cargo_run_starts_the_broker():
+    """Plain `cargo run` works only if the workspace's default members have exactly one binary."""
     command = ["cargo", "metadata", "--format-version=1", "--no-deps", "--offline"]
-    known = json.loads(subprocess.run(command, cwd=REPOSITORY, check=True, capture_output=True, text=True).stdout)
-    default = [one for one in known["packages"] if one["id"] in known["workspace_default_members"]]
-    targets = [target["name"] for one in default for target in one["targets"] if "bin" in target["kind"]]
-    assert targets == ["milena-broker"]
+    metadata = json.loads(subprocess.run(command, cwd=REPOSITORY, check=True, capture_output=True, text=True).stdout)
+    default = [package for package in metadata["packages"] if package["id"] in metadata["workspace_default_members"]]
+    binaries = [target["name"] for package in default for target in package["targets"] if "bin" in target["kind"]]
+    assert binaries == ["milena-broker"]
 
 
-def test_one_command_runs_the_tests():
+def test_gate_runs_the_documented_test_command():
     assert "cargo test --workspace" in (REPOSITORY / ".ci/run").read_text()
 
 
-def test_examples_are_taken():
-    """By a laptop, but for those that only Kubernetes takes: see test_operations."""
-    files = sorted(str(path) for path in (REPOSITORY / "examples").glob("*.yaml") if path.name not in IN_KUBERNETES)
-    arguments = [part for file in files for part in ("--apply", file)]
-    ports = wait.free_ports(3)
-    broker = Broker(port=ports, arguments=arguments)
+def test_examples_apply_without_kubernetes():
+    """test_operations validates the examples that need Kubernetes."""
+    files = sorted(path for path in (REPOSITORY / "examples").glob("*.yaml") if path.name not in KUBERNETES_EXAMPLES)
+    arguments = [part for file in files for part in ("--apply", str(file))]
+    broker = Broker(port=wait.free_ports(3), arguments=arguments)
     try:
         broker.start()
-        said = wait.until(lambda: "Stop with Ctrl-C" in broker.output() and broker.output(), "the greeting")
+        output = wait.until(lambda: "Stop with Ctrl-C" in broker.output() and broker.output(), "the startup banner")
     finally:
         broker.close()
-    documents = sum(Path(file).read_text().count("\n---\n") + 1 for file in files)
-    assert said.count(" created\n") == documents, said
+    documents = sum(file.read_text().count("\n---\n") + 1 for file in files)
+    assert output.count(" created\n") == documents, output
 
 
-def test_laptop(tmp_path):
-    tool("MILENA_KAFKA_TOOLS")
-    assert os.access(BINARY, os.X_OK), f"no broker at {BINARY}: cargo build --release"
-    assert wait.is_free(9092), "the walk needs port 9092"
+@pytest.mark.parametrize("name", STANDALONE_WALKS)
+def test_standalone(name, tmp_path):
+    require_tool("MILENA_KAFKA_TOOLS")
+    assert os.access(BINARY, os.X_OK), f"no broker at {BINARY}: run cargo build --release"
+    for port in STANDALONE_WALKS[name]:
+        assert wait.is_free(port), f"the walk needs port {port}"
     link(tmp_path, "examples")
-    Walk(tmp_path).go(steps("laptop"))
+    Walk(tmp_path).run(steps(name))
 
 
 def test_migrating(tmp_path):
-    """From a real Apache Kafka, with free ports in the place of the page's."""
-    tool("MILENA_KAFKA_TOOLS")
+    """Migrates from a real Apache Kafka, with free ports instead of the documented ones."""
+    require_tool("MILENA_KAFKA_TOOLS")
     with ApacheKafka() as source:
         (tmp_path / "server.properties").write_text((source.root / "server.properties").read_text())
         ports = {"9092": str(source.port), "9192": str(wait.free_ports(1))}
@@ -141,32 +173,34 @@ def test_migrating(tmp_path):
         def with_ports(block):
             return dataclasses.replace(block, text=re.sub(r"\b9[01]92\b", lambda port: ports[port[0]], block.text))
 
-        Walk(tmp_path).go(map(with_ports, steps("migrating")))
+        Walk(tmp_path).run(map(with_ports, steps("migrating")))
 
 
-def test_objects_of_strimzi_are_converted_whole():
-    (shown,) = [block.text for block in page.blocks() if block.text.startswith(STRIMZI)]
-    said = subprocess.run(["milena", "convert"], executable=BINARY, input=shown, capture_output=True, text=True)
-    assert said.stderr.endswith("1 object, 0 fields left out.\n"), said.stderr
+def test_strimzi_examples_convert_completely():
+    examples = [block for block in manual.blocks() if block.text.startswith(STRIMZI)]
+    assert examples
+    for block in examples:
+        result = subprocess.run(["milena", "convert"], executable=BINARY, input=block.text, capture_output=True, text=True)
+        assert ", 0 fields omitted." in result.stderr, f"{block.location}: {result.stderr}"
 
 
 @pytest.fixture
 def cluster():
-    """The test cluster's tool, with the cluster up and nothing of ours in it, before and afterwards."""
-    program = tool("MILENA_CLUSTER_TOOL")
-    tool("MILENA_KAFKA_TOOLS")
+    """Provides a running test cluster without Milena, and yields the script that controls it."""
+    program = require_tool("MILENA_CLUSTER_TOOL")
+    require_tool("MILENA_KAFKA_TOOLS")
     for line in subprocess.run([program, "env"], check=True, capture_output=True, text=True).stdout.split():
         if "=" in line:
             name, value = line.split("=", 1)
             os.environ[name] = value.replace("$PATH", os.environ["PATH"])
     ready = ["kubectl", "get", "--raw=/readyz"]
-    # Without that file kubectl asks localhost:8080, where anything may answer.
+    # Without a kubeconfig, kubectl connects to localhost:8080, where an unrelated server may respond.
     is_configured = Path(os.environ["KUBECONFIG"]).is_file()
-    up = is_configured and subprocess.run(ready, capture_output=True, check=False).returncode == 0
-    if up:
-        clear()
+    is_running = is_configured and subprocess.run(ready, capture_output=True, check=False).returncode == 0
+    if is_running:
+        uninstall()
         yield program
-        clear()
+        uninstall()
     else:
         subprocess.run([program, "down"], check=True)
         subprocess.run([program, "up"], check=True)
@@ -174,7 +208,7 @@ def cluster():
         subprocess.run([program, "down"], check=True)
 
 
-def clear():
+def uninstall():
     for command in (
         "kubectl delete kafkatopics,kafkaclusters --all --wait --ignore-not-found",
         "kubectl delete pvc -l milena.dev/cluster=demo --ignore-not-found",
@@ -186,33 +220,63 @@ def clear():
 
 @pytest.fixture
 def walk(cluster, tmp_path):
-    """A folder with what the manual's commands in a cluster take."""
+    """Returns a walk against the test cluster, in a directory with the chart and the examples."""
     images = Path(os.environ["MILENA_IMAGES"])
     for name in ("operator.tar", "broker.tar"):
-        assert (images / name).is_file(), f"no {images / name}: .ci/images {images}"
+        assert (images / name).is_file(), f"no {images / name}: run .ci/images {images}"
     link(tmp_path, "charts", "examples")
-    return Walk(tmp_path, inside=[cluster, "exec"], brokers=3)
+    return Walk(tmp_path, python_prefix=[cluster, "exec"], brokers=3)
 
 
 def test_kubernetes(walk):
     assert wait.is_free(9092), "the walk needs port 9092"
-    walk.go(steps("kubernetes"))
+    walk.run(steps("kubernetes"))
 
 
 def test_operations(walk):
-    """What the pages under docs/ show, in the cluster that the README makes."""
-    making = [block for block in steps("kubernetes") if block.language == "sh"][:2]
-    walk.go([*making, *steps("operations")])
-    objects = [one for one in page.blocks() if one.language == "yaml" and not one.text.startswith((POD, STRIMZI))]
-    shown = {block.where: whole_object(block.text) for block in objects}
-    shown.update({name: (REPOSITORY / "examples" / name).read_text() for name in IN_KUBERNETES})
-    refused = [f"{where}: {said}" for where, text in shown.items() if (said := refusal(text))]
-    assert not refused, "\n".join(refused)
+    """Runs the guides' commands in the quickstart's cluster, then validates all YAML while the CRDs are installed."""
+    setup = itertools.takewhile(lambda block: block.language == "sh", steps("kubernetes"))
+    walk.run([*setup, *steps("operations")])
+    errors = [f"{location}: {error}" for location, text in yaml_examples().items() if (error := yaml_error(text))]
+    assert not errors, "\n".join(errors)
 
 
-def refusal(text):
-    """What the API server has against new objects, if anything; none of them is made."""
+def yaml_examples():
+    """Returns the YAML to validate, by its location."""
+    blocks = [block for block in manual.blocks() if block.language == "yaml" and not block.text.startswith(FOREIGN_YAML)]
+    files = {f"examples/{name}": (REPOSITORY / "examples" / name).read_text() for name in KUBERNETES_EXAMPLES}
+    return {block.location: block.text for block in blocks} | files
+
+
+def yaml_error(text):
+    """Returns the validation error of chart values, resources or a fragment of a KafkaCluster, or an empty string."""
+    if is_chart_values(text):
+        return chart_values_error(text)
+    prefix, indentation, suffix = FRAGMENTS.get(text.partition(":")[0], ("", "", ""))
+    return api_server_error(prefix + textwrap.indent(text, indentation) + suffix)
+
+
+def is_chart_values(text):
+    keys = set(TOP_LEVEL_KEY.findall(text))
+    return bool(keys) and keys <= set(TOP_LEVEL_KEY.findall((CHART / "values.yaml").read_text()))
+
+
+def chart_values_error(values):
+    """Renders the chart. NetworkPolicies contain the values verbatim, so the API server validates them too."""
+    has_policies = "networkPolicy" in TOP_LEVEL_KEY.findall(values)
+    command = ["helm", "template", CHART, "--values=-", *["--show-only=templates/networkpolicy.yaml"] * has_policies]
+    rendered = subprocess.run(command, input=values, capture_output=True, text=True, check=False)
+    if rendered.returncode:
+        return rendered.stderr
+    return api_server_error(rendered.stdout) if has_policies else ""
+
+
+def api_server_error(resources):
+    """Validates resources with a server-side dry run."""
+    # A dry run needs the resources' namespaces to exist.
+    resources = re.sub(r"^(  namespace:|metadata: \{.*\bnamespace:) [\w\"-]+", r"\1 default", resources, flags=re.MULTILINE)
     command = ["kubectl", "create", "--dry-run=server", "--validate=strict", "--filename=-"]
-    new = text.replace("{name: demo}", "{name: shown}")
-    answer = subprocess.run(command, input=new, capture_output=True, text=True, check=False)
-    return answer.stderr if answer.returncode else ""
+    result = subprocess.run(command, input=resources, capture_output=True, text=True, check=False)
+    # The API server detects a name conflict only after the resource has passed validation.
+    errors = [line for line in result.stderr.splitlines() if "(AlreadyExists)" not in line and not line.startswith("Warning:")]
+    return "\n".join(errors) if result.returncode else ""

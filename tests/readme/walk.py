@@ -1,4 +1,4 @@
-"""Goes one of the README's walks, as its reader would: in one folder, step by step."""
+"""Runs the code blocks of a walk as a reader would: one after another, in one directory."""
 
 import os
 import re
@@ -11,25 +11,25 @@ from pathlib import Path
 from harness import tools, venvs, wait
 from harness.outputs import text_of
 
-import page
+import manual
 
 BIN = Path(__file__).parent / "bin"
-# Types a program of the page into a Python shell, which stays open: a producer sends in the background. The library's
-# log goes to stderr, and says when a consumer listens.
-FREE = "the shell is free"
-TYPED = f"""
+FINISHED = "the code block has finished"
+# Imitates an interactive Python shell. It stays open after the code block, because a producer sends in the background.
+# The client's debug log goes to stderr and shows when a consumer is ready.
+PYTHON_SHELL = f"""
 import logging, sys
 logging.basicConfig(level=logging.DEBUG)
-exec(compile(sys.argv[1], "page", "exec"))
-logging.info("{FREE}")
+exec(compile(sys.argv[1], "manual", "exec"))
+logging.info("{FINISHED}")
 sys.stdin.read()
 """
-# What it says of each broker that it asks for records.
+# kafka-python logs this for each broker that it fetches from.
 FETCHES = re.compile(r"Sending FetchRequest to node (\d+)")
 
 
 class Output:
-    """What a step prints, and which of its lines were expected already."""
+    """The output of a step. Each line can satisfy only one expectation."""
 
     def __init__(self):
         self.file = tempfile.TemporaryFile("w+", errors="replace")
@@ -38,36 +38,40 @@ class Output:
     def text(self):
         return text_of(self.file)
 
-    def take(self, expected):
-        """Whether a line that nobody took yet is as expected."""
-        wanted = page.pattern(expected)
+    def match(self, expected):
+        """Marks the first unused line that matches as used. Returns whether there was one."""
+        wanted = manual.pattern(expected)
         for number, line in enumerate(self.text().splitlines()):
-            if number not in self.matched and wanted.fullmatch(page.tidy(line)):
+            if number not in self.matched and wanted.fullmatch(manual.collapse_spaces(line)):
                 self.matched.add(number)
                 return True
         return False
 
 
 class Walk:
-    """One walk. `inside` is put before the page's Python programs, where they do not run here; they consume from so
-    many brokers."""
+    """Runs one walk in `folder`.
 
-    def __init__(self, folder, inside=(), brokers=1):
-        self.folder, self.inside, self.brokers = folder, list(inside), brokers
-        self.running, self.fresh = [], []
+    `python_prefix` is a command that runs Python blocks elsewhere, such as in a pod's network. A consumer is ready when it
+    fetches from `brokers` brokers.
+    """
+
+    def __init__(self, folder, python_prefix=(), brokers=1):
+        self.folder, self.python_prefix, self.brokers = folder, list(python_prefix), brokers
+        # The background steps, and the output of the steps that have finished since the last `text` block.
+        self.running, self.recent = [], []
         self.environment = {
             **tools.environment(),
             "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}",
             "PYTHON": sys.executable,
         }
 
-    def go(self, blocks):
+    def run(self, blocks):
         try:
             for block in blocks:
                 {"sh": self.shell, "python": self.python, "text": self.expect}[block.language](block)
         finally:
             for process, _, _ in reversed(self.running):
-                end(process, signal.SIGTERM)
+                stop(process, signal.SIGTERM)
 
     def shell(self, block):
         if block.text.startswith("cargo run"):
@@ -76,31 +80,31 @@ class Walk:
         if block.stays:
             return
         self.running.pop()
-        self.fresh.append(output)
+        self.recent.append(output)
         try:
             status = process.wait(wait.PATIENCE)
         except subprocess.TimeoutExpired:
-            end(process, signal.SIGKILL)
-            status = f"nothing after {wait.PATIENCE} s"
-        assert status == 0, f"{block.where}: {status}\n{block.text}\n{output.text()}"
+            stop(process, signal.SIGKILL)
+            status = f"timed out after {wait.PATIENCE} s"
+        assert status == 0, f"{block.location}: {status}\n{block.text}\n{output.text()}"
 
     def python(self, block):
         log = Output()
-        command = [*self.inside, str(venvs.python("kafka-python-3.0.12")), "-u", "-c", TYPED, block.text]
+        command = [*self.python_prefix, str(venvs.python("kafka-python-3.0.12")), "-u", "-c", PYTHON_SHELL, block.text]
         process, _ = self.start(block, command, stdin=subprocess.PIPE, stderr=log.file)
 
         def done():
             if process.poll() is not None:
-                raise RuntimeError(f"{block.where}: {process.returncode}\n{log.text()[-4000:]}")
-            return self.listens(log.text()) if block.stays else FREE in log.text()
+                raise RuntimeError(f"{block.location}: {process.returncode}\n{log.text()[-4000:]}")
+            return self.is_fetching(log.text()) if block.stays else FINISHED in log.text()
 
-        wait.until(done, f"{block.where}: the {'consumer listens' if block.stays else 'program is through'}")
+        wait.until(done, f"{block.location}: the {'consumer is fetching' if block.stays else 'code has finished'}")
 
-    def listens(self, log):
+    def is_fetching(self, log):
         return len(set(FETCHES.findall(log))) >= self.brokers
 
     def start(self, block, command, stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT):
-        """Starts what runs to the end of the walk, unless it is stopped before."""
+        """Starts a process that is stopped at the end of the walk, if it still runs."""
         output = Output()
         process = subprocess.Popen(
             command,
@@ -115,27 +119,27 @@ class Walk:
         return process, output
 
     def stop_broker(self):
-        """Ctrl-C, if a broker runs."""
+        """Stops the running broker, if any, as Ctrl-C does."""
         for entry in [entry for entry in self.running if entry[2].text.startswith("cargo run")]:
             self.running.remove(entry)
-            assert end(entry[0], signal.SIGINT) == 0, f"{entry[2].where}: stopped, but not well\n{entry[1].text()}"
+            assert stop(entry[0], signal.SIGINT) == 0, f"{entry[2].location}: unclean shutdown\n{entry[1].text()}"
 
     def expect(self, block):
-        """Each line must have been printed, or be printed soon by what stays."""
-        outputs = [*self.fresh, *(output for _, output, _ in self.running)]
+        """Waits until each line of the block appears in the output of a recent or background step."""
+        outputs = [*self.recent, *(output for _, output, _ in self.running)]
         for line in filter(str.strip, block.text.splitlines()):
             try:
-                wait.until(lambda line=line: any(output.take(line) for output in outputs), line)
+                wait.until(lambda line=line: any(output.match(line) for output in outputs), line)
             except wait.Deadline:
                 seen = "\n".join(output.text() for output in outputs)
-                raise AssertionError(f"{block.where}: nowhere\n  {line}\nbut\n{seen}") from None
-        self.fresh.clear()
+                raise AssertionError(f"{block.location}: expected\n  {line}\nin this output:\n{seen}") from None
+        self.recent.clear()
 
 
-def end(process, how):
-    """Ends a step that stays, with all that it started; its exit status."""
+def stop(process, signal_number):
+    """Stops a process and its children, and returns its exit status."""
     if process.poll() is None:
-        os.killpg(process.pid, how)
+        os.killpg(process.pid, signal_number)
         try:
             process.wait(wait.PATIENCE)
         except subprocess.TimeoutExpired:

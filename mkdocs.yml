@@ -1,0 +1,127 @@
+# The documentation site. To preview it: pip install -r docs/requirements.txt && mkdocs serve
+site_name: Milena
+site_description: Kafka for Kubernetes, written in Rust
+site_dir: target/site
+exclude_docs: |
+  /requirements.txt
+hooks:
+  - .ci/mkdocs_hooks.py
+
+theme:
+  name: material
+  font: false
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.sections
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
+
+plugins:
+  - search
+
+markdown_extensions:
+  - tables
+  - toc:
+      permalink: true
+      # Generates the same anchors as GitHub, so that links work in both places.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+# With --strict, each of these warnings fails the build.
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+# tests/readme runs the commands of a walk in this page order.
+nav:
+  - Home: index.md
+  - Getting started:
+      - Kubernetes: getting-started/kubernetes.md
+      - Standalone mode: getting-started/standalone.md
+      - Docker Compose: getting-started/docker-compose.md
+      - Tests: getting-started/testing.md
+      - Kafka basics: getting-started/kafka-basics.md
+  - Concepts:
+      - Architecture: concepts/architecture.md
+      - Durability: concepts/durability.md
+      - Differences from Kafka and Strimzi: concepts/differences.md
+      - Glossary: concepts/glossary.md
+  - Guides:
+      - Setup:
+          - Installation: guides/install.md
+          - GitOps: guides/gitops.md
+          - Namespaces: guides/namespaces.md
+          - Pods and pools: guides/pods.md
+          - Zones: guides/zones.md
+      - Daily use:
+          - Topics: guides/topics.md
+          - Command line: guides/cli.md
+          - Web console: guides/web-console.md
+      - Security and networking:
+          - Security: guides/security.md
+          - Authentication: guides/authentication.md
+          - Authorization: guides/authorization.md
+          - External access: guides/external-access.md
+          - Networking: guides/networking.md
+      - Applications:
+          - Consumers: guides/consumers.md
+          - Share groups: guides/share-groups.md
+          - Streams groups: guides/streams-groups.md
+          - Kafka Connect: guides/connect.md
+          - Schemas: guides/schemas.md
+          - Schemas as resources: guides/schema-resources.md
+      - Migration:
+          - From Apache Kafka: guides/migration.md
+          - From Strimzi: guides/migrate-from-strimzi.md
+      - Object storage:
+          - Bucket setup: guides/object-storage.md
+          - Tiered storage: guides/tiered-storage.md
+          - Backup and disaster recovery: guides/backup.md
+      - Operations:
+          - Monitoring: guides/monitoring.md
+          - Scaling: guides/scaling.md
+          - Load balancing: guides/balancing.md
+          - Maintenance: guides/maintenance.md
+          - Storage: guides/storage.md
+          - Upgrades: guides/upgrades.md
+  - Production:
+      - Checklist: production/checklist.md
+      - Sizing: production/sizing.md
+      - Failure modes: production/failure-modes.md
+      - Troubleshooting: production/troubleshooting.md
+  - Reference:
+      - Custom resources: reference/crds.md
+      - Configuration: reference/configuration.md
+      - Virtual configs: reference/virtual-configs.md
+      - Limits: reference/limits.md
+      - CLI: reference/cli.md
+      - Container images: reference/images.md
+      - Metrics: reference/metrics.md
+      - Mirrors: reference/mirrors.md
+      - Schema registry: reference/schema-registry.md
+      - Protocol support: reference/protocol.md
+      - Tested clients: reference/clients.md
+      - Benchmarks: reference/benchmarks.md
+  - Internals:
+      - Code map: internals/code-map.md
+      - Design: internals/design.md
+      - Safety rules: internals/safety-rules.md
+      - Storage formats: internals/storage-formats.md
+      - Testing: internals/testing.md
+      - Design decisions: internals/decisions.md
+      - Releasing: internals/releasing.md

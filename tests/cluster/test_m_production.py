@@ -79,7 +79,7 @@ def test_production_example(space: Namespace, tmp_path: Path) -> None:
 
         for pod in pods(space, CLUSTER).values():
             port = pod["metadata"]["annotations"]["prometheus.io/port"]
-            assert "milena_produced_bytes_total" in machine.http_get(pod["status"]["podIP"], port, "/metrics")
+            assert "milena_produced_bytes_total" in machine.http_get(pod["status"]["podIP"], port, "metrics")
 
         await_reason(space, CLUSTER, "ObjectStorage", "Ready")
         until("a restore point has the topic",

@@ -50,7 +50,7 @@ def describe(data_dir):
     model = re.search(r"model name\s*:\s*(.+)", cpuinfo)
     memory = int(re.search(r"MemTotal:\s+(\d+)", Path("/proc/meminfo").read_text()).group(1)) / 1024 / 1024
     return (
-        f"{os.cpu_count()} processors ({model.group(1) if model else platform.machine()}), {memory:.0f} GiB of memory, "
+        f"{os.cpu_count()} CPU cores ({model.group(1) if model else platform.machine()}), {memory:.0f} GiB of memory, "
         f"Linux {platform.release().split('-')[0]}, {file_system(data_dir)}"
     )
 

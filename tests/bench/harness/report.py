@@ -1,6 +1,7 @@
-"""The table: medians and spread, ratios to Kafka, and whether each bound is held."""
+"""Formats the results as Markdown: medians, ranges, and ratios to Kafka."""
 
 import datetime
+import json
 import re
 import statistics
 
@@ -13,15 +14,15 @@ BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 
 
 def head(plan, home):
-    """How it was measured, and the head of the table."""
-    date = datetime.datetime.now(datetime.UTC).strftime("%d %B %Y").lstrip("0")
+    """Returns the description of the method, and the table header."""
+    date = datetime.datetime.now(datetime.UTC).date().isoformat()
     return [
-        f"Measured on {date} by `tests/bench/run`: {machine.describe(home)}. Medians of {plan.rounds} alternating "
-        f"rounds, with the smallest and the largest value; {plan.large / 1e9:.1f} GB a round of 1 KB records. "
-        f"Kafka was warmed up with {plan.warm / 1e9:.0f} GB. A GB is 10^9 bytes of records.",
+        f"Measured on {date} by `tests/bench/run` on {machine.describe(home)}. Each value is the median of "
+        f"{plan.rounds} rounds, with the minimum and maximum. A round has {plan.large / 1e9:.1f} GB of 1 KB records, "
+        f"and Kafka was warmed up with {plan.warm / 1e9:.0f} GB. 1 GB is 10^9 bytes of records.",
         "",
-        "| | Milena | Apache Kafka | Milena / Kafka | to reach | |",
-        "|---|---|---|---|---|---|",
+        "| | Milena | Apache Kafka | Milena / Kafka |",
+        "|---|---|---|---|",
     ]
 
 
@@ -36,7 +37,7 @@ def page(results, plan, home):
             continue
         if row.group != group:
             group = row.group
-            lines.append(f"| **{group}** | | | | | |")
+            lines.append(f"| **{group}** | | | |")
         for quantity in row.quantities:
             # A row's title stands once.
             title = f"{row.title}: " if quantity is row.quantities[0] else "… "
@@ -47,25 +48,27 @@ def page(results, plan, home):
 
 
 def line(title, quantity, found):
-    ours, theirs = (values(found, name, quantity.key) for name in ("Milena", "Kafka"))
-    ratio = None
-    if ours and theirs and statistics.median(theirs) > 0:
-        ratio = statistics.median(ours) / statistics.median(theirs)
+    ratio = ratio_of(found, quantity.key)
     cells = [
-        f"{title}, {quantity.unit}",
-        shown(ours),
-        shown(theirs),
+        f"{title}, {quantity.unit}{disturbed(found)}",
+        *(shown(values(found, server, quantity.key)) for server in ("Milena", "Kafka")),
         "" if ratio is None else f"{ratio:.2f}",
-        wanted(quantity.bound),
-        verdict(quantity.bound, statistics.median(ours), ratio) + disturbed(found) if ours and quantity.bound else "",
     ]
     return f"| {' | '.join(cells)} |"
 
 
+def ratio_of(found, key):
+    """Returns Milena's median divided by Kafka's, or None if either is missing."""
+    ours, theirs = (values(found, server, key) for server in ("Milena", "Kafka"))
+    if ours and theirs and statistics.median(theirs) > 0:
+        return statistics.median(ours) / statistics.median(theirs)
+    return None
+
+
 def disturbed(found):
     """Whether a virtual machine's host took processors away meanwhile: then times tell of that, too."""
-    taken = max(entry.get("taken", 0) for rounds in found.values() for entry in rounds)
-    return f"; the host took up to {taken:.0%} of the processors" if taken >= DISTURBED else ""
+    taken = max((entry.get("taken", 0) for rounds in found.values() for entry in rounds), default=0)
+    return f" (up to {taken:.0%} CPU steal)" if taken >= DISTURBED else ""
 
 
 def values(found, server, key):
@@ -84,43 +87,26 @@ def number(value):
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"
 
 
-def wanted(bound):
-    if bound is None:
-        return ""
-    sign = "≥" if bound.more else "≤"
-    least = number(bound.least) if bound.outright else f"{bound.least:.2g} of Kafka's"
-    outright = bound.outright or bound.aim_outright
-    aim = number(bound.aim) if outright else f"{bound.aim:.2g}"
-    floor = f"; floor {bound.floor}" if bound.floor else ""
-    return f"{sign} {least}, aim {aim}{floor}"
-
-
-def verdict(bound, ours, ratio):
-    """Whether the aim, the least or neither is reached."""
-    if bound is None:
-        return ""
-
-    def reached(limit, outright):
-        value = ours if outright else ratio
-        return value is not None and (value >= limit if bound.more else value <= limit)
-
-    said = []
-    if reached(bound.aim, bound.outright or bound.aim_outright):
-        said.append("aim")
-    elif reached(bound.least, bound.outright):
-        said.append("reached")
-    elif bound.outright or ratio is not None:
-        said.append("**missed**")
-    if bound.floor:
-        said.append(f"{ours / bound.floor:.2f} of the floor")
-    return ", ".join(said)
+def chart(results):
+    """Returns the lines of a Mermaid chart of the headline CPU results."""
+    ratios = {title.split(":")[0]: ratio_of(results.get(row, {}), key) for row, key, title in HEADLINES if key == "cpu"}
+    percents = {title: round(100 * ratio) for title, ratio in ratios.items() if ratio is not None}
+    return [
+        "```mermaid",
+        "xychart-beta horizontal",
+        '  title "Broker CPU per GB, in percent of Apache Kafka\'s"',
+        f"  x-axis {json.dumps(list(percents))}",
+        f"  y-axis 0 --> {max([100, *percents.values()])}",
+        f"  bar {list(percents.values())}",
+        "```",
+    ]
 
 
 def write_headlines(results, plan, home, file):
     """Puts the headlines between the marks of that page."""
     quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
     lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
-    block = "\n".join([BEGIN, *head(plan, home), *lines, END])
+    block = "\n".join([BEGIN, *head(plan, home), *lines, "", *chart(results), END])
     file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, file.read_text(), flags=re.DOTALL))
 
 

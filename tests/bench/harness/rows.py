@@ -1,4 +1,4 @@
-"""What is measured: one row a workload, its quantities, and what each of them is to reach."""
+"""The benchmark's workloads, and the quantities that each one measures."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -9,25 +9,12 @@ KIB, MIB = 1024, 1024 * 1024
 
 
 @dataclass(frozen=True)
-class Bound:
-    """What a quantity is to reach: as a part of Kafka's, or outright. `floor` is the machine's own cost."""
-
-    least: float
-    aim: float
-    outright: bool = False
-    aim_outright: bool = False
-    floor: float | None = None
-    more: bool = False
-
-
-@dataclass(frozen=True)
 class Quantity:
     """One figure of a row, under the key by which the measurement returns it."""
 
     key: str
     title: str
     unit: str
-    bound: Bound | None = None
 
 
 @dataclass(frozen=True)
@@ -46,25 +33,14 @@ class Row:
     kafka: bool = True
 
 
-def cpu(bound):
-    return Quantity("cpu", "broker CPU", "s/GB", bound)
-
-
+CPU = Quantity("cpu", "broker CPU", "s/GB")
 RATE = Quantity("rate", "throughput", "MB/s")
-PRODUCE = Bound(1 / 2, 1 / 3, floor=0.5)
-CONSUME = Bound(2 / 3, 1 / 3, floor=0.15)
-LATENCY = Bound(1 / 2, 1 / 5)
-
-
-def times(p50=None, p99=None, p999=None):
-    return [
-        Quantity("p50", "p50", "ms", p50),
-        Quantity("p99", "p99", "ms", p99),
-        Quantity("p999", "p99.9", "ms", p999),
-        Quantity("max", "max", "ms"),
-    ]
-
-
+TIMES = [
+    Quantity("p50", "p50", "ms"),
+    Quantity("p99", "p99", "ms"),
+    Quantity("p999", "p99.9", "ms"),
+    Quantity("max", "max", "ms"),
+]
 # The load hands records over in steps: what they wait for the next one is no server's doing.
 DUE = [Quantity("due", "p50 from when the record was due, with its wait for the load's next step", "ms")]
 
@@ -74,9 +50,7 @@ def produce(size, acks, codec="none", partitions=1):
     title += f", {codec}" if codec != "none" else ""
     title += f", {partitions:,} partitions" if partitions > 1 else ""
     options = {"size": size, "acks": acks, "codec": codec, "partitions": partitions}
-    # The bound is for what the floor was measured with: records as they are, to one partition.
-    bound = PRODUCE if codec == "none" and partitions == 1 else Bound(1 / 2, 1 / 3)
-    return Row("Produce", title, throughput.produce, [cpu(bound), RATE], options=options)
+    return Row("Produce", title, throughput.produce, [CPU, RATE], options=options)
 
 
 ROWS = [
@@ -88,13 +62,13 @@ ROWS = [
     produce(100, 1, "lz4"),
     produce(1000, 1, partitions=1000),
     produce(100, 1, partitions=1000),
-    Row("Consume", "catch-up, 1 KB records", throughput.catch_up, [cpu(CONSUME), RATE], options={"size": 1000}),
-    Row("Consume", "catch-up, 100 B records", throughput.catch_up, [cpu(CONSUME), RATE], options={"size": 100}),
+    Row("Consume", "catch-up, 1 KB records", throughput.catch_up, [CPU, RATE], options={"size": 1000}),
+    Row("Consume", "catch-up, 100 B records", throughput.catch_up, [CPU, RATE], options={"size": 100}),
     Row(
         "Consume",
         "tail, one consumer",
         throughput.tail,
-        [cpu(CONSUME)],
+        [CPU],
         rounds=2,
         options={"consumers": 1, "rate": 60e6},
     ),
@@ -102,7 +76,7 @@ ROWS = [
         "Consume",
         "tail, ten consumers",
         throughput.tail,
-        [cpu(CONSUME)],
+        [CPU],
         rounds=2,
         options={"consumers": 10, "rate": 25e6},
     ),
@@ -110,14 +84,14 @@ ROWS = [
         "Latency",
         "end to end at a tenth of full load (30 MB/s of 1 KB records)",
         latency.tenth,
-        [*times(LATENCY, LATENCY), *DUE],
+        [*TIMES, *DUE],
         rounds=2,
     ),
     Row(
         "Latency",
         "the same, with records handed over every 0.3 ms instead of every 1 ms",
         latency.tenth,
-        [*times(), *DUE],
+        [*TIMES, *DUE],
         rounds=2,
         options={"step": 300},
     ),
@@ -125,11 +99,11 @@ ROWS = [
         "Latency",
         "end to end at 100 MB/s of 1 KB records, the disk writing meanwhile",
         latency.steady,
-        [*times(p99=Bound(1 / 5, 10, aim_outright=True)), cpu(None)],
+        [*TIMES, CPU],
         rounds=1,
     ),
     *(
-        Row("TLS 1.3", f"{what}, 1 KB records", measure, [cpu(Bound(1 / 2, 1 / 3)), RATE], needs="tls", options=options)
+        Row("TLS 1.3", f"{what}, 1 KB records", measure, [CPU, RATE], needs="tls", options=options)
         for what, measure, options in (
             ("produce", throughput.produce, {"size": 1000, "acks": 1, "codec": "none", "partitions": 1}),
             ("consume", throughput.catch_up, {"size": 1000}),
@@ -140,8 +114,8 @@ ROWS = [
         "new connections, each with a whole handshake",
         throughput.connections,
         [
-            Quantity("cpu", "broker CPU", "s for 1,000", Bound(1 / 2, 1 / 3)),
-            Quantity("rate", "connections", "a second"),
+            Quantity("cpu", "broker CPU", "s for 1,000"),
+            Quantity("rate", "connections", "per second"),
         ],
         needs="tls",
     ),
@@ -149,7 +123,7 @@ ROWS = [
         "Replication 3",
         "1 KB records, acks=all, all brokers",
         throughput.produce,
-        [cpu(Bound(1 / 3, 1 / 5, floor=1.8)), Quantity("rate", "throughput", "MB/s", Bound(2, 3, more=True))],
+        [CPU, Quantity("rate", "throughput", "MB/s")],
         needs="three",
         options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
     ),
@@ -157,7 +131,7 @@ ROWS = [
         "Replication 3",
         "the same by TLS from the client alone",
         throughput.produce,
-        [cpu(None), RATE],
+        [CPU, RATE],
         needs="three with plain links",
         options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
         kafka=False,
@@ -166,7 +140,7 @@ ROWS = [
         "Replication 3",
         "the same by TLS, from the client and from broker to broker",
         throughput.produce,
-        [cpu(Bound(1 / 2, 1 / 3)), RATE],
+        [CPU, RATE],
         needs="three by tls",
         options={"size": 1000, "acks": -1, "codec": "none", "partitions": 1, "part": 0.5},
     ),
@@ -176,8 +150,8 @@ ROWS = [
             f"transactions of {records:,} record{'s' if records > 1 else ''}, one after the other",
             throughput.transactions,
             [
-                Quantity("cpu", "CPU of all brokers", "s for 1,000", Bound(1 / 2, 1 / 4)),
-                Quantity("rate", "committed", "a second", Bound(2, 4, more=True)),
+                Quantity("cpu", "CPU of all brokers", "s for 1,000"),
+                Quantity("rate", "committed", "per second"),
             ],
             needs="three",
             options={"records": records},
@@ -189,9 +163,9 @@ ROWS = [
         "a fresh broker",
         memory.fresh,
         [
-            Quantity("idle", "idle, anonymous", "MiB", Bound(10, 4, outright=True)),
-            Quantity("connection", "each of 10,000 idle connections", "KiB", Bound(16, 4, outright=True)),
-            Quantity("partition", "each of 10,000 idle partitions", "KiB", Bound(8, 2, outright=True)),
+            Quantity("idle", "idle, anonymous", "MiB"),
+            Quantity("connection", "each of 10,000 idle connections", "KiB"),
+            Quantity("partition", "each of 10,000 idle partitions", "KiB"),
         ],
         needs="own",
         rounds=1,
@@ -221,7 +195,7 @@ ROWS = [
         "Start",
         "from exec to the first answer, empty data",
         starts.empty,
-        [Quantity("seconds", "time", "ms", Bound(40, 15, outright=True))],
+        [Quantity("seconds", "time", "ms")],
         needs="own",
         rounds=1,
     ),
@@ -229,7 +203,7 @@ ROWS = [
         "Start",
         "10,000 partitions, cleanly shut down",
         starts.many_partitions,
-        [Quantity("seconds", "time until all have leaders", "ms", Bound(1000, 300, outright=True))],
+        [Quantity("seconds", "time until all have leaders", "ms")],
         needs="own",
         rounds=1,
         kafka=False,
@@ -238,7 +212,7 @@ ROWS = [
         "Start",
         "killed with 10 GB in open segments",
         starts.killed,
-        [Quantity("seconds", "time until all have leaders", "ms", Bound(1000, 300, outright=True))],
+        [Quantity("seconds", "time until all have leaders", "ms")],
         needs="own",
         rounds=1,
     ),
@@ -246,7 +220,7 @@ ROWS = [
         "Limits",
         "a compaction at 2 MB/s",
         limits.compaction,
-        [Quantity("part", "of what is allowed", "%", Bound(110, 100, outright=True))],
+        [Quantity("part", "of what is allowed", "%")],
         needs="own",
         rounds=1,
         kafka=False,
@@ -256,25 +230,25 @@ ROWS = [
         "a move between log directories",
         limits.move,
         [
-            Quantity("slow", "off 0.2 MB/s by", "%", Bound(40, 10, outright=True)),
-            Quantity("fast", "off 1 MB/s, set meanwhile, by", "%", Bound(40, 10, outright=True)),
+            Quantity("slow", "off 0.2 MB/s by", "%"),
+            Quantity("fast", "off 1 MB/s, set meanwhile, by", "%"),
         ],
         needs="own",
         rounds=1,
         kafka=False,
     ),
-    Row("Kafka's own tools", "producer-perf, 1 KB records", opinion.producer, [cpu(None), RATE], rounds=1),
+    Row("Kafka's own tools", "producer-perf, 1 KB records", opinion.producer, [CPU, RATE], rounds=1),
     *(
         Row(
             "Kafka's own tools",
             f"producer-perf, 1 KB records, {codec}",
             opinion.producer,
-            [cpu(Bound(1 / 2, 1 / 3)), RATE],
+            [CPU, RATE],
             options={"codec": codec},
         )
         for codec in ("lz4", "zstd")
     ),
-    Row("Kafka's own tools", "consumer-perf, 1 KB records", opinion.consumer, [cpu(None), RATE], rounds=1),
+    Row("Kafka's own tools", "consumer-perf, 1 KB records", opinion.consumer, [CPU, RATE], rounds=1),
     Row(
         "Kafka's own tools",
         "e2e-latency, 1 KB records one by one",
@@ -284,19 +258,25 @@ ROWS = [
     ),
 ]
 
-# What docs/benchmarks.md shows: the row, its quantity, and their title there. All else is the output of the run.
+# The results that the benchmark page shows: the row, its quantity, and the title on the page.
 HEADLINES = [
-    ("Produce: 1 KB records, acks=1", "cpu", "produce: broker CPU"),
-    ("Produce: 1 KB records, acks=1, lz4", "cpu", "… lz4, every record checked"),
-    ("TLS 1.3: produce, 1 KB records", "cpu", "… through TLS 1.3"),
-    ("Consume: catch-up, 1 KB records", "cpu", "consume: broker CPU"),
-    ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "three replicas, acks=all: CPU of all brokers"),
-    ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "… throughput"),
-    ("Replication 3: the same by TLS from the client alone", "cpu", "… CPU with TLS from the client"),
-    ("Replication 3: the same by TLS, from the client and from broker to broker", "cpu", "… and between brokers"),
-    ("Replication 3: transactions of 100 records, one after the other", "rate", "transactions of 100 records"),
-    ("Latency: end to end at a tenth of full load (30 MB/s of 1 KB records)", "p99", "end to end at 30 MB/s: p99"),
-    ("Memory: a fresh broker", "idle", "anonymous memory of an idle broker"),
-    ("Memory: after all of the above", "resident", "RSS after the load"),
-    ("Start: from exec to the first answer, empty data", "seconds", "from exec to the first answer"),
+    ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
+    ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),
+    ("TLS 1.3: produce, 1 KB records", "cpu", "Produce with TLS: broker CPU"),
+    ("Consume: catch-up, 1 KB records", "cpu", "Consume: broker CPU"),
+    ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "3 replicas: CPU of all brokers"),
+    ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "3 replicas: throughput"),
+    ("Replication 3: the same by TLS from the client alone", "cpu", "3 replicas with client TLS: CPU of all brokers"),
+    (
+        "Replication 3: the same by TLS, from the client and from broker to broker",
+        "cpu",
+        "3 replicas with TLS everywhere: CPU of all brokers",
+    ),
+    ("Replication 3: transactions of 100 records, one after the other", "rate", "Transactions of 100 records"),
+    (
+        "Latency: end to end at a tenth of full load (30 MB/s of 1 KB records)",
+        "p99",
+        "End-to-end latency at 30 MB/s: p99",
+    ),
+    ("Start: from exec to the first answer, empty data", "seconds", "Startup until the first response"),
 ]

@@ -1,9 +1,13 @@
 //! Generates `crds/*.yaml`, the chart's copies of those files, and `docs/settings.md`. With `--check`, only
 //! reports outdated files.
 
-use std::error::Error;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+mod reference;
+
+use std::{
+    error::Error,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use milena_crds::{rules, settings};
 
@@ -12,15 +16,19 @@ use milena_crds::{rules, settings};
 fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     let crds = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut files = vec![(crds.join("../docs/settings.md"), settings::settings_page())];
+    let mut values = Vec::new();
     for definition in rules::definitions() {
         let name = format!("{}.yaml", definition.spec.names.plural);
         // Converting to a JSON value sorts the keys.
-        let yaml = serde_yaml::to_string(&serde_json::to_value(&definition)?)?;
+        let value = serde_json::to_value(&definition)?;
+        let yaml = serde_yaml::to_string(&value)?;
         let head = "# Generated from crds/src by `cargo run -p milena-crds --bin gen`; do not edit.\n";
         let text = format!("{head}{yaml}");
         files.push((crds.join("../charts/milena/files/crds").join(&name), text.clone()));
         files.push((crds.join(name), text));
+        values.push(value);
     }
+    files.push((crds.join("../docs/reference/crds.md"), reference::page(&values)));
     Ok(files)
 }
 

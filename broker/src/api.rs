@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_net::Peer;
 use milena_node::{
-    auth::{Requester, rights::Rights},
+    auth::{Requester, rights::Permissions},
     memory::{MemoryError, Reservation},
     node::Node,
 };
@@ -113,7 +113,7 @@ pub struct Call {
     /// The request header.
     pub head: RequestHead,
     /// The client's permissions when the request arrived.
-    rights: Rights,
+    rights: Permissions,
     /// Memory reserved for the decoded request and its response. If a response grows with the cluster's
     /// state, its handler reserves memory entry by entry and stops when that fails. The partial response is
     /// then replaced with an error.
@@ -219,7 +219,7 @@ impl Call {
     }
 
     /// Returns the client's current permissions, which can change while a request waits.
-    fn current_permissions(&self) -> Rights {
+    fn current_permissions(&self) -> Permissions {
         self.requester.rights(&self.node.authorizer)
     }
 
@@ -244,7 +244,7 @@ impl Call {
         kind: AclResourceType,
         names: impl IntoIterator<Item = &'a str>,
     ) {
-        self.rights.learn(operation, kind, names).await;
+        self.rights.review_access(operation, kind, names).await;
     }
 
     /// Like [`Call::authorize`], for a resource that was passed to [`Call::prefetch_permissions`].

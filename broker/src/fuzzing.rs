@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use milena_control::embedded::kafka::quorum;
-use milena_control_kubernetes::memory::{Home, Memory};
+use milena_control_kubernetes::memory::{CacheLocation, MetadataCache};
 use milena_crds::partition::{Generation, Member};
 use milena_node::peers::{wire, wire::PartitionResponse};
 use milena_protocol::{FramePiece, Records};
@@ -78,7 +78,7 @@ pub fn quorum(folder: &Path) {
 /// Reads a broker's saved cluster state, then updates it.
 pub fn remembered(file: &Path) {
     let generation = Generation { disk: 1, unclean_starts: 0 };
-    if let Ok(mut memory) = Memory::open(vec![Home::file(file.to_path_buf())], 1, generation) {
+    if let Ok(mut memory) = MetadataCache::open(vec![CacheLocation::file(file.to_path_buf())], 1, generation) {
         if let Some(image) = memory.resume() {
             memory.remember(&image);
         }

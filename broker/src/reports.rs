@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use milena_crds::{
     mirror::{MirrorReport, Phase},
-    partition::{PartitionKey, Recollection, Report},
+    partition::{PartitionKey, RememberedState, Report},
 };
 use milena_internal::{
     Request, disk_topics, disk_topics::DiskTopic, known_states, known_states::PartitionRequest, log_ends,
@@ -125,14 +125,14 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
 fn known_states(
     node: &Node,
     asked: &BTreeMap<PartitionKey, PartitionRequest>,
-) -> BTreeMap<PartitionKey, Recollection> {
+) -> BTreeMap<PartitionKey, RememberedState> {
     let view = node.view();
     let recall =
         |(key, asked): (&PartitionKey, &PartitionRequest)| Some((*key, recall(node, &view, key, *asked)?));
     asked.iter().filter_map(recall).collect()
 }
 
-fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest) -> Option<Recollection> {
+fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest) -> Option<RememberedState> {
     if asked.refuse && !view.image.held.contains(key) {
         return None;
     }
@@ -150,5 +150,5 @@ fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest)
         let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
         info!(broker = node.id, partition = %key, state, "reported the latest known partition state to the operator");
     }
-    Some(Recollection { state, refuses })
+    Some(RememberedState { state, refuses })
 }

@@ -1,4 +1,4 @@
-//! The state of one partition: its text form in KafkaPartitions, and the transitions that docs/rules.md
+//! The state of one partition: its text form in KafkaPartitions, and the transitions that docs/internals/safety-rules.md
 //! allows.
 
 mod mirror;

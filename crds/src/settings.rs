@@ -2,7 +2,7 @@
 //! commonly set.
 //!
 //! The same tables serve DescribeConfigs, validate CreateTopics, AlterConfigs and the command line, and
-//! generate the CRD schema and docs/settings.md.
+//! generate the CRD schema and docs/reference/configuration.md.
 
 mod broker;
 mod docs;

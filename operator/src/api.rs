@@ -10,7 +10,7 @@ use kube::client::Body;
 use kube::core::{ApiResource, DynamicObject};
 use kube::{Api, Client, Resource};
 use milena_crds::KafkaCluster;
-use milena_kubeclient::{Access, Guarded, Patience};
+use milena_kubeclient::{Access, Guarded, WriteTimeout};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Read timeout of a request. It must be longer than one watch.
 const SILENCE: Duration = Duration::from_secs(40);
 /// Timeout for a write, or for reading one object.
-static PATIENCE: Patience = Patience::new(Duration::from_secs(10));
+static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(10));
 
 /// Awaits a request to the API server with a timeout.
 ///

@@ -20,7 +20,7 @@ STARTED = pytest.StashKey()
 
 def pytest_addoption(parser):
     parser.addoption("--matrix", metavar="FILE", help="write the client matrix to FILE")
-    parser.addoption("--write-protocol", action="store_true", help="write docs/protocol.md anew")
+    parser.addoption("--write-protocol", action="store_true", help="write docs/reference/protocol.md anew")
     parser.addoption("--client", metavar="TEXT", help="only clients whose name contains TEXT")
 
 

@@ -202,7 +202,7 @@ def scene(tmp_path_factory):
 def test_the_manuals_autoscaler_follows_a_lag_up_and_down(scene):
     topic = scene.create("orders")
     scene.commit("billing", topic, {0: 0, 1: 0})
-    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/consumers.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs/guides/consumers.md").read_text(), re.DOTALL)
     scene.plane.apply(next(block for block in blocks if "kind: HorizontalPodAutoscaler" in block))
 
     def has_pods(count):

@@ -41,7 +41,7 @@ def codes(answer):
 
 
 def test_the_table_of_what_is_spoken_is_true(request):
-    broker, file = Broker(), REPOSITORY / "docs/protocol.md"
+    broker, file = Broker(), REPOSITORY / "docs/reference/protocol.md"
     broker.config.clear()
     try:
         broker.start()

@@ -22,7 +22,7 @@ BINDING = {
     "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": "orders"},
     "subjects": [{"kind": "ServiceAccount", "name": "orders"}],
 }
-# What docs/security.md shows, in a pod that does nothing else.
+# What docs/guides/security.md shows, in a pod that does nothing else.
 POD = {
     "serviceAccountName": "orders",
     "securityContext": {"runAsNonRoot": True, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}},

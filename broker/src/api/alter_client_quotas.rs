@@ -13,7 +13,7 @@ use kafka_protocol::{
 use milena_auth::acl::AclOperation;
 use milena_control::{
     Refusal, quotas,
-    quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
+    quotas::{Quota, QuotaChanges, QuotaEntity, QuotaSubject},
 };
 
 use super::{
@@ -51,10 +51,10 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
 
 async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
     call.node.control.alter_quotas(entity.clone(), changes.clone()).await?;
-    let name = |whose: &Option<Whose>| match whose {
+    let name = |whose: &Option<QuotaSubject>| match whose {
         None => String::new(),
-        Some(Whose::Others) => "<default>".to_owned(),
-        Some(Whose::Named(name)) => name.clone(),
+        Some(QuotaSubject::Others) => "<default>".to_owned(),
+        Some(QuotaSubject::Named(name)) => name.clone(),
     };
     let object = format!("quotas/{}/{}", name(&entity.user), name(&entity.client));
     let value = |(quota, value): (&Quota, &Option<f64>)| {
@@ -77,9 +77,9 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
     let mut entity = QuotaEntity::default();
     for part in &entry.entity {
         let whose = match &part.entity_name {
-            None => Whose::Others,
+            None => QuotaSubject::Others,
             Some(name) if name.is_empty() => return invalid("Invalid empty name of an entity".to_owned()),
-            Some(name) => Whose::Named(name.to_string()),
+            Some(name) => QuotaSubject::Named(name.to_string()),
         };
         let twice = match &*part.entity_type {
             USER => entity.user.replace(whose),

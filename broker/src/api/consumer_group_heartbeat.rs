@@ -106,7 +106,7 @@ fn translate(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Result<Hear
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != SAME_TIMEOUT),
         topics: request.subscribed_topic_names.map(|topics| names(topics).collect()),
         regex,
-        viewer: (!call.rights.are_all()).then(|| Arc::new(call.rights.clone()) as Arc<dyn Viewer>),
+        viewer: (!call.rights.is_unrestricted()).then(|| Arc::new(call.rights.clone()) as Arc<dyn Viewer>),
         assignor: owned(request.server_assignor),
         owned: request.topic_partitions.map(partitions),
         client_id: call.head.client_id.as_deref().unwrap_or_default().to_owned(),

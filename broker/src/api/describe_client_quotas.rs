@@ -11,7 +11,7 @@ use kafka_protocol::{
 };
 use milena_control::{
     Refusal, quotas,
-    quotas::{Quota, QuotaEntity, Whose},
+    quotas::{Quota, QuotaEntity, QuotaSubject},
 };
 
 use super::{Call, strings::text};
@@ -31,8 +31,8 @@ const SPECIFIED: i8 = 2;
 /// A quota filter. For each entity type, `None` means unspecified and `Some(None)` matches any name.
 #[derive(Default)]
 struct QuotaFilter {
-    user: Option<Option<Whose>>,
-    client: Option<Option<Whose>>,
+    user: Option<Option<QuotaSubject>>,
+    client: Option<Option<QuotaSubject>>,
     ip: bool,
 }
 
@@ -60,10 +60,10 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
 }
 
 fn described(entity: QuotaEntity) -> Vec<EntityData> {
-    let one = |kind, whose: Option<Whose>| {
+    let one = |kind, whose: Option<QuotaSubject>| {
         let name = match whose? {
-            Whose::Others => None,
-            Whose::Named(name) => Some(text(name)),
+            QuotaSubject::Others => None,
+            QuotaSubject::Named(name) => Some(text(name)),
         };
         Some(EntityData::default().with_entity_type(StrBytes::from_static_str(kind)).with_entity_name(name))
     };
@@ -76,8 +76,8 @@ fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
     for component in components {
         let kind = &*component.entity_type;
         let whose = match (component.match_type, &component._match) {
-            (EXACT, Some(name)) => Some(Whose::Named(name.to_string())),
-            (DEFAULT, None) => Some(Whose::Others),
+            (EXACT, Some(name)) => Some(QuotaSubject::Named(name.to_string())),
+            (DEFAULT, None) => Some(QuotaSubject::Others),
             (SPECIFIED, None) => None,
             (EXACT | DEFAULT | SPECIFIED, _) => {
                 return invalid(format!(
@@ -107,7 +107,7 @@ impl QuotaFilter {
     /// Returns whether the filter matches `entity`. If `strict`, the entity must not have types that the
     /// filter omits.
     fn fits(&self, entity: &QuotaEntity, strict: bool) -> bool {
-        let one = |wanted: &Option<Option<Whose>>, is: &Option<Whose>| match (wanted, is) {
+        let one = |wanted: &Option<Option<QuotaSubject>>, is: &Option<QuotaSubject>| match (wanted, is) {
             (None, is) => !strict || is.is_none(),
             (Some(None), is) => is.is_some(),
             (Some(wanted), is) => wanted == is,

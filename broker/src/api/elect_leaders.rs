@@ -17,7 +17,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    elections::{ElectionType, Wish},
+    elections::{ElectionType, ElectionRequest},
     partition::PartitionState,
 };
 use milena_node::node::Node;
@@ -84,18 +84,18 @@ async fn elect(
             Refusal::new(ResponseError::UnknownTopicOrPartition, format!("No such topic as {}", &**name));
         return partitions.into_iter().map(|index| result(index, Err(refusal.clone()))).collect();
     };
-    let judged: Vec<(i32, Result<Wish, Refusal>)> =
+    let judged: Vec<(i32, Result<ElectionRequest, Refusal>)> =
         partitions.into_iter().map(|index| (index, judge(image, topic, index, kind))).collect();
-    let wishes: Vec<Wish> = judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
+    let wishes: Vec<ElectionRequest> = judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
     let ended = hold(node, topic, wishes, wait).await;
-    let outcome = |index: i32, wish: Result<Wish, Refusal>| {
+    let outcome = |index: i32, wish: Result<ElectionRequest, Refusal>| {
         wish.and_then(|_| ended.get(&index).cloned().unwrap_or_else(|| Err(too_late(topic, index, wait))))
     };
     judged.into_iter().map(|(index, wish)| result(index, outcome(index, wish))).collect()
 }
 
 /// Returns the election to request, or the reason why none is needed or possible.
-fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) -> Result<Wish, Refusal> {
+fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) -> Result<ElectionRequest, Refusal> {
     let refuse = |code, message: String| Err(Refusal::new(code, message));
     let Some(state) = topic.partition(index) else {
         return refuse(
@@ -125,7 +125,7 @@ fn judge(image: &ClusterImage, topic: &Topic, index: i32, kind: ElectionType) ->
             let message = format!("all replicas of {}-{index} are down: {state}", topic.name);
             refuse(ResponseError::EligibleLeadersNotAvailable, message)
         }
-        _ => Ok(Wish { kind, partition: index, leader_epoch: Some(state.leader_epoch) }),
+        _ => Ok(ElectionRequest { kind, partition: index, leader_epoch: Some(state.leader_epoch) }),
     }
 }
 
@@ -141,7 +141,7 @@ fn has_what_is_wanted(state: &PartitionState, kind: ElectionType) -> bool {
 async fn hold(
     node: &Node,
     topic: &Topic,
-    wishes: Vec<Wish>,
+    wishes: Vec<ElectionRequest>,
     wait: Duration,
 ) -> HashMap<i32, Result<(), Refusal>> {
     if wishes.is_empty() {
@@ -151,7 +151,7 @@ async fn hold(
         return wishes.iter().map(|wish| (wish.partition, Err(refusal.clone()))).collect();
     }
     let ended = |topic: Option<&Topic>| {
-        let outcome = |wish: &Wish| {
+        let outcome = |wish: &ElectionRequest| {
             let state = topic?.partition(wish.partition)?;
             let moved = Some(state.leader_epoch) > wish.leader_epoch;
             moved.then(|| (wish.partition, judge_outcome(state, wish.kind)))

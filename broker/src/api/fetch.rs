@@ -64,7 +64,7 @@ async fn answer_in_time(
         let unknown = fetch.unknown_topics(&view, &asking.rights);
         asking
             .rights
-            .learn(AclOperation::Read, AclResourceType::Topic, unknown.iter().map(|name| &**name))
+            .review_access(AclOperation::Read, AclResourceType::Topic, unknown.iter().map(|name| &**name))
             .await;
         let reserved = reserve_memory(&call.node.limits, &mut asking).await;
         let now = Instant::now();

@@ -18,7 +18,7 @@ use milena_protocol::{
 };
 use milena_replicas::View;
 use milena_share_io::{
-    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, Queues, Session, Settings, Unwritten, led_replica,
+    FINAL_EPOCH, INITIAL_EPOCH, PartitionId, Queues, Session, Settings, PendingAcknowledgements, led_replica,
 };
 use uuid::Uuid;
 
@@ -30,7 +30,7 @@ const MAX_MEMBER_ID_CHARS: usize = 36;
 /// A partition's parsed acknowledgements, or `None` if the request has none for it.
 pub type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
 /// A partition's acknowledgements that were applied and may not be stored yet.
-pub type Taken = (PartitionId, Result<Option<Unwritten>, Refusal>);
+pub type Taken = (PartitionId, Result<Option<PendingAcknowledgements>, Refusal>);
 
 /// Handles ShareAcknowledge.
 pub async fn handle(
@@ -147,7 +147,7 @@ pub async fn take_all(
     read: Vec<Read>,
 ) -> Vec<Taken> {
     let view = call.node.view();
-    if call.rights.asks_kubernetes() {
+    if call.rights.uses_rbac() {
         prefetch_permissions(call, &view, read.iter().map(|((topic_id, _), _)| *topic_id).collect()).await;
     }
     let may_read = |topic: &str| call.is_allowed(AclOperation::Read, AclResourceType::Topic, topic);
@@ -165,7 +165,7 @@ pub async fn take_all(
 }
 
 /// Waits until a partition's acknowledgements are stored.
-pub async fn written(taken: Result<Option<Unwritten>, Refusal>) -> Result<(), Refusal> {
+pub async fn written(taken: Result<Option<PendingAcknowledgements>, Refusal>) -> Result<(), Refusal> {
     let Some(unwritten) = taken? else { return Ok(()) };
     unwritten.written().await
 }

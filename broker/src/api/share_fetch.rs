@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_coordinators::share_partition::Wish;
+use milena_coordinators::share_partition::FetchLimits;
 use milena_node::{memory, metrics::OTHERS};
 use milena_protocol::{
     StrBytes,
@@ -17,7 +17,7 @@ use milena_protocol::{
     },
 };
 use milena_share_io::{
-    Asking, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, Look, Outcome, PartitionId, Queues, Session,
+    FetchParams, ConnectionSessions, FINAL_EPOCH, INITIAL_EPOCH, FetchAttempt, Outcome, PartitionId, Queues, Session,
     Settings,
 };
 use tokio::{
@@ -139,7 +139,7 @@ async fn fetch(
     request: &ShareFetchRequest,
 ) -> Vec<(PartitionId, Outcome)> {
     let deadline = Instant::now() + request_wait(request.max_wait_ms);
-    let wish = Wish {
+    let wish = FetchLimits {
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
         is_strict: request.share_acquire_mode == MODES[1],
@@ -148,14 +148,14 @@ async fn fetch(
     let most = size(request.max_bytes).min(call.node.config().fetch_max_bytes);
     let most = most.min(memory::budgets().answer_bytes()).min(MAX_RESPONSE_BYTES);
     loop {
-        if call.rights.asks_kubernetes() {
+        if call.rights.uses_rbac() {
             prefetch_permissions(call, &call.node.view(), fetch.session.topic_ids()).await;
         }
         let look = {
             let rights = call.current_permissions();
             let max_bytes =
                 if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
-            let asking = Asking {
+            let asking = FetchParams {
                 wish,
                 // Batches rarely fill `max_bytes` exactly, so a larger minimum might never be reached.
                 min_bytes: size(request.min_bytes).min(max_bytes / 2),
@@ -166,9 +166,9 @@ async fn fetch(
             fetch.session.look(queues, &call.node.view(), &asking)
         };
         match look {
-            Look::Answer(found) => return found,
-            Look::Again => yield_now().await,
-            Look::Wait => drop(timeout_at(deadline, fetch.session.woken()).await),
+            FetchAttempt::Answer(found) => return found,
+            FetchAttempt::Again => yield_now().await,
+            FetchAttempt::Wait => drop(timeout_at(deadline, fetch.session.woken()).await),
         }
     }
 }

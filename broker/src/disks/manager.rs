@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use milena_archive_io::tiering::give_bucket;
+use milena_archive_io::tiering::attach_bucket;
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{Member, PartitionKey, PartitionState};
@@ -315,7 +315,7 @@ impl Manager {
         let led_before = |key: &PartitionKey| self.node.control.led_before(key);
         let may_have_closed_logs =
             |id: Uuid| self.closed_topics.as_ref().is_none_or(|closed_topics| closed_topics.contains(&id));
-        let give_bucket = &|topic: &Topic, replica, is_new| give_bucket(&self.node, topic, replica, is_new);
+        let give_bucket = &|topic: &Topic, replica, is_new| attach_bucket(&self.node, topic, replica, is_new);
         let opener = Opener {
             me: self.me,
             led_before: &led_before,

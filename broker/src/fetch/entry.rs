@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_node::auth::authorization::Rights;
+use milena_node::auth::authorization::Permissions;
 use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
 use uuid::Uuid;
 
@@ -50,7 +50,7 @@ pub struct FetchParams {
     /// Whether an empty response still waits for reads from the bucket.
     pub waits_for_bucket: bool,
     /// The client's permissions.
-    pub rights: Rights,
+    pub rights: Permissions,
 }
 
 /// The result of reading one partition.
@@ -121,7 +121,7 @@ impl Entry {
 
     /// Authorizes the read, and caches the result until permissions change. An unknown topic ID passes here
     /// and fails at the lookup.
-    fn check_rights(&mut self, view: &View, rights: &Rights) -> Result<(), PartitionError> {
+    fn check_rights(&mut self, view: &View, rights: &Permissions) -> Result<(), PartitionError> {
         if self.may_read.is_none()
             && let Some(topic) = self.topic_name(view)
         {

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use milena_node::auth::authorization::{Rights, Stamp};
+use milena_node::auth::authorization::{Permissions, PermissionsVersion};
 use milena_protocol::Records;
 use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
 
@@ -30,7 +30,7 @@ pub struct Session {
     /// Whether changes mark the mailbox.
     watching: bool,
     /// Version of the client's permissions on which the entries' cached authorizations are based.
-    decided: Stamp,
+    decided: PermissionsVersion,
 }
 
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl Session {
     }
 
     /// Returns the topics for which the read has not been authorized yet.
-    pub fn undecided_topics(&self, view: &View, rights: &Rights) -> Vec<Arc<str>> {
+    pub fn undecided_topics(&self, view: &View, rights: &Permissions) -> Vec<Arc<str>> {
         let all = self.decided != rights.stamp();
         let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
         let mut topics: Vec<Arc<str>> = entries
@@ -171,7 +171,7 @@ impl Session {
 
     /// If the client's permissions changed, queues all partitions to be authorized again, including idle
     /// ones.
-    fn follow_rights(&mut self, rights: &Rights) {
+    fn follow_rights(&mut self, rights: &Permissions) {
         let stamp = rights.stamp();
         if std::mem::replace(&mut self.decided, stamp) == stamp {
             return;

@@ -4,7 +4,7 @@ use std::{os::unix::fs::MetadataExt as _, sync::Arc, time::Instant};
 
 use milena_config::ReplicaSelector;
 use milena_internal::usage::{Disk, Origin, PartitionUsage, Response, heaviest, notable};
-use milena_node::node::{Geography, Node};
+use milena_node::node::{ZoneLayout, Node};
 use milena_replicas::{Partition, TrafficRates};
 use milena_storage::LogDirs;
 
@@ -49,7 +49,7 @@ pub fn measure(node: &Node) -> Response {
 }
 
 /// Returns the zone that produces more than half of a leader's inbound bytes, if any.
-fn origin(replica: &Partition, size: u64, rates: &TrafficRates, geography: &Geography) -> Option<Origin> {
+fn origin(replica: &Partition, size: u64, rates: &TrafficRates, geography: &ZoneLayout) -> Option<Origin> {
     let by_zone = || geography.with_brokers.iter().zip(rates.produced_by_zone);
     let (zone, from_zone) = by_zone().find(|(_, rate)| *rate > rates.produced / 2 && replica.is_leader())?;
     let from_here =

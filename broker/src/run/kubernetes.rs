@@ -15,7 +15,7 @@ use std::{
 use futures::future::OptionFuture;
 use milena_config::{BrokerConfig, Values};
 use milena_control::ControlPlane as _;
-use milena_control_kubernetes::{Kubernetes, Place, StartError};
+use milena_control_kubernetes::{Kubernetes, BrokerIdentity, StartError};
 use milena_crds::names;
 use milena_kubeclient::Access;
 use milena_net::{Listener, with_both_families};
@@ -54,7 +54,7 @@ const TERMINATION_DELAY: Duration = Duration::from_millis(1500);
 pub async fn run(mut cli: Cli) -> Result<(), String> {
     listen_on_both_families(&mut cli);
     let mut signals = StopSignals::install()?;
-    let place = Place::from_args(&cli.kubernetes)?;
+    let place = BrokerIdentity::from_args(&cli.kubernetes)?;
     let (file, given) = read_settings(&cli)?;
     let probes = Arc::new(Probes { services: service_names(&place), ..Probes::default() });
     // Serve probes early, because the kubelet calls them before the broker has joined.
@@ -87,7 +87,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let broker = Arc::new(broker);
     announce_schemas(&broker, &cli);
     let (client, namespace) = kubernetes.api_server();
-    let granted = rights::Kubernetes::new(client.into(), namespace, dir.path());
+    let granted = rights::RbacAuthorizer::new(client.into(), namespace, dir.path());
     broker.node.authorizer.ask_kubernetes(granted.clone());
     let for_tokens =
         Access { connect: TOKEN_CLIENT_TIMEOUT, answer: Some(TOKEN_CLIENT_TIMEOUT), ..api_server };
@@ -141,7 +141,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     if let Some(left) = left {
         left.await;
     }
-    milena_archive_io::write_last_moment(&broker.archive_services()).await;
+    milena_archive_io::write_final_restore_point(&broker.archive_services()).await;
     running.stop().await;
     if let Some((copy, watch)) = copy.zip(copy_watch)
         && watch.is_deleted().await
@@ -170,7 +170,7 @@ fn listen_on_both_families(cli: &mut Cli) {
 /// a new generation, because they lack records that this broker acknowledged after the snapshot.
 async fn join_cluster(
     cli: &Cli,
-    place: Place,
+    place: BrokerIdentity,
     api_server: Access,
 ) -> Result<(Arc<LogDirs>, Arc<Kubernetes>), String> {
     let owner = Owner { cluster_id: None, node_id: place.broker };
@@ -254,7 +254,7 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
 }
 
 /// Returns the DNS names of the Service that leads to the web console.
-fn service_names(place: &Place) -> Vec<String> {
+fn service_names(place: &BrokerIdentity) -> Vec<String> {
     let (service, namespace) = (names::bootstrap_service(&place.cluster), &place.namespace);
     let rests = [
         String::new(),

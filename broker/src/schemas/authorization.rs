@@ -21,7 +21,7 @@ pub async fn decide(
     answer: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
 ) -> Outcome {
     let rights = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
-    if rights.are_all() {
+    if rights.is_unrestricted() {
         let _turn = parsing_turn(request).await;
         return answer(&|_, _| true);
     }
@@ -39,7 +39,7 @@ pub async fn decide(
             (outcome, denied.into_inner())
         };
         let last = denied.last().cloned();
-        denied.retain(|(operation, kind, name)| rights.has_to_learn(*operation, *kind, [name.as_str()]));
+        denied.retain(|(operation, kind, name)| rights.needs_review(*operation, *kind, [name.as_str()]));
         round += 1;
         if denied.is_empty() || round == MAX_ROUNDS {
             if let Some((operation, kind, name)) = last.filter(|_| outcome.reply.status == 403) {
@@ -51,7 +51,7 @@ pub async fn decide(
         while let Some(&(operation, kind, _)) = denied.first() {
             let alike = denied.iter().filter(|other| (other.0, other.1) == (operation, kind));
             let names: Vec<&str> = alike.map(|other| other.2.as_str()).collect();
-            rights.learn(operation, kind, names).await;
+            rights.review_access(operation, kind, names).await;
             denied.retain(|other| (other.0, other.1) != (operation, kind));
         }
     }

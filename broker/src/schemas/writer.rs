@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_internal::schemas::{Request as SchemaRequest, Response as SchemaResponse};
-use milena_node::{peers::Unanswered, topics};
+use milena_node::{peers::PeerRequestError, topics};
 use milena_records::BatchBuilder;
 use milena_registry::{Error, Outcome, Record, Reply, Request, TOPIC};
 use milena_replicas::{Partition, clock::now_ms, stalls::aside};
@@ -42,8 +42,8 @@ impl Schemas {
         let frame = Bytes::from(question.encode()).slice(4..);
         let frame =
             self.peers.ask_frame(source.leader, frame, FORWARD_TIMEOUT).await.map_err(|why| match why {
-                Unanswered::NotSent(_) => source.failed(&why),
-                Unanswered::Lost(_) => {
+                PeerRequestError::NotSent(_) => source.failed(&why),
+                PeerRequestError::Lost(_) => {
                     undecided(&format!("broker {}, which may run an earlier release: {why}", source.leader))
                 }
             })?;

@@ -10,7 +10,7 @@ use milena_control::{
     ControlPlane as _, Mirrored, NewTopic, Origin,
     cluster::ClusterImage,
     mirrored::user_object,
-    quotas::{Quota, QuotaEntity, Whose},
+    quotas::{Quota, QuotaEntity, QuotaSubject},
     users::{UserEdit, new_spec},
 };
 use milena_control_kubernetes::Kubernetes;
@@ -78,7 +78,7 @@ impl Scene {
             .await;
         }
         // What a client sets has an object of its own, and outlives the mirror's.
-        let alice = QuotaEntity { user: Some(Whose::Named("CN=alice".to_owned())), client: None };
+        let alice = QuotaEntity { user: Some(QuotaSubject::Named("CN=alice".to_owned())), client: None };
         broker.alter_quotas(alice, limit(3.0)).await.unwrap();
         broker.put_user(&object, None).await.unwrap();
         sees(broker, |image| {

@@ -1,5 +1,5 @@
 //! What the Leases of many brokers cost the API server. Each broker is its whole control plane, without logs or clients.
-//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/installing.md.
+//! `MILENA_SIMULATED_BROKERS=100` with `--nocapture` gives the figures of docs/guides/install.md.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use milena_control::ControlPlane as _;
-use milena_control_kubernetes::{Kubernetes, Place};
+use milena_control_kubernetes::{Kubernetes, BrokerIdentity};
 use milena_crds::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 use milena_internal::introduction::members;
 use milena_storage::{LogDirs, Owner};
@@ -33,7 +33,7 @@ impl Scene {
         let dirs = LogDirs::open(&[self.data_dir.path().join(format!("broker-{id}"))], owner).unwrap();
         let (cluster, namespace, pod) = ("demo".into(), "default".into(), names::lease("demo", id));
         let place =
-            Place { cluster, namespace, pod, broker: id, pod_ip: Some("127.0.0.1".into()), rack: None };
+            BrokerIdentity { cluster, namespace, pod, broker: id, pod_ip: Some("127.0.0.1".into()), rack: None };
         let access = self.plane.access.clone();
         (Kubernetes::start(place, GENERATION, &dirs, names::INTERNAL_PORT, access).await.unwrap(), dirs)
     }

@@ -8,7 +8,7 @@ use kube::{
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
 use milena_control::{ControlPlane as _, NewTopic, cluster::ClusterImage};
-use milena_control_kubernetes::{Kubernetes, Place};
+use milena_control_kubernetes::{Kubernetes, BrokerIdentity};
 use milena_crds::{
     KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names,
     partition::Generation,
@@ -65,7 +65,7 @@ impl Scene {
 
     /// Broker 0, in this process.
     pub async fn start_broker(&self) -> Kubernetes {
-        let place = Place {
+        let place = BrokerIdentity {
             cluster: "demo".into(),
             namespace: "default".into(),
             pod: "demo-0".into(),

@@ -17,7 +17,7 @@ use milena_control::{
     ControlPlane as _,
     cluster::{ClusterImage, Users},
     quotas,
-    quotas::{Quota, QuotaChanges, QuotaEntity, Whose},
+    quotas::{Quota, QuotaChanges, QuotaEntity, QuotaSubject},
     users::{AclChanges, CredentialEdit},
 };
 use milena_control_kubernetes::Kubernetes;
@@ -56,8 +56,8 @@ impl Scene {
         sees(broker, may_read).await;
 
         let quota = |value| QuotaChanges::from([(Quota::ProducerByteRate, value)]);
-        let own = QuotaEntity { user: Some(Whose::Named("Alice".to_owned())), client: None };
-        let of_others = QuotaEntity { user: Some(Whose::Others), client: None };
+        let own = QuotaEntity { user: Some(QuotaSubject::Named("Alice".to_owned())), client: None };
+        let of_others = QuotaEntity { user: Some(QuotaSubject::Others), client: None };
         broker.alter_quotas(own.clone(), quota(Some(1024.0))).await.unwrap();
         broker.alter_quotas(of_others.clone(), quota(Some(2048.0))).await.unwrap();
         sees(broker, |image| quotas::all(&image.users).len() == 2).await;
@@ -122,7 +122,7 @@ impl Scene {
             authorizer.follow(&users, false);
             let folder = tempfile::tempdir().unwrap();
             let kubernetes =
-                rights::Kubernetes::new(self.plane.client.clone().into(), "default", folder.path());
+                rights::RbacAuthorizer::new(self.plane.client.clone().into(), "default", folder.path());
             authorizer.ask_kubernetes(kubernetes.clone());
             let peer = Peer::new(([127, 0, 0, 1], 1000).into(), ([127, 0, 0, 1], 9092).into());
             peer.principal.store(Arc::new(billing.clone()));
@@ -134,7 +134,7 @@ impl Scene {
                 (AclOperation::Write, "orders"),
                 (READ, "bills"),
             ] {
-                rights.learn(operation, TOPIC, [topic]).await;
+                rights.review_access(operation, TOPIC, [topic]).await;
                 allowed.push(rights.allow(operation, TOPIC, topic));
             }
             if allowed == [true, true, false, false] { Ok(()) } else { Err(allowed) }

@@ -1,5 +1,5 @@
 # Prometheus alerts, in triage order. With `monitoring.alerts.enabled=true`, the chart installs them as a
-# PrometheusRule. docs/operations.md describes the metrics.
+# PrometheusRule. docs/guides/maintenance.md describes the metrics.
 # `kafka_cluster` is the KafkaCluster name. Aggregations also keep `cluster`, for Alertmanager routing.
 groups:
   - name: milena

@@ -3,14 +3,28 @@
 //! One broker creates the topics, ACLs and offsets, as a client would. Every step is idempotent, so any
 //! broker can resume after a crash. The other brokers wait until the claim marks the restore as done.
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use backon::BackoffBuilder as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::ResponseError;
-use milena_archive::{bucket::{Bucket, BucketError}, catalog::{Catalog, Claim, GroupOffsets, RestorePlan, Target, show_time}, layout::PartitionFolder, manifest::Manifest};
+use milena_archive::{
+    bucket::{Bucket, BucketError},
+    catalog::{Catalog, Claim, GroupOffsets, RestorePlan, Target, show_time},
+    layout::PartitionFolder,
+    manifest::Manifest,
+};
 use milena_auth::acl::bindings;
-use milena_control::{ConfigChanges, NewTopic, Refusal, cluster::Users, quotas::{self, Quota}, users::AclChanges};
+use milena_control::{
+    ConfigChanges, NewTopic, Refusal,
+    cluster::Users,
+    quotas::{self, Quota},
+    users::AclChanges,
+};
 use milena_crds::{KafkaUser, moves::Moves, settings::Config};
 use milena_node::{coordinators::OFFSETS_TOPIC, node::Node, topics};
 use milena_replicas::View;

@@ -3,7 +3,11 @@
 
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
-use milena_crds::{KafkaTopic, names, elections::{MAX_ELECTIONS, ElectionRequest}};
+use milena_crds::{
+    KafkaTopic,
+    elections::{ElectionRequest, MAX_ELECTIONS},
+    names,
+};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -18,8 +22,10 @@ impl Topics {
         self.change(id, |topic| {
             let all = merge_with_pending(topic, wishes);
             if all.len() > MAX_ELECTIONS {
-                let message =
-                    format!("{} elections are requested for one topic; the limit is {MAX_ELECTIONS}", all.len());
+                let message = format!(
+                    "{} elections are requested for one topic; the limit is {MAX_ELECTIONS}",
+                    all.len()
+                );
                 return Err(Refusal::new(ResponseError::PolicyViolation, message));
             }
             Ok(Some(Merge::Annotations(json!({ names::ELECT_LEADERS: all.join(",") }))))
@@ -34,7 +40,8 @@ fn merge_with_pending(topic: &KafkaTopic, wishes: &[ElectionRequest]) -> Vec<Str
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));
     let asked: std::collections::HashSet<i32> = wishes.iter().map(|wish| wish.partition).collect();
-    let is_other = |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| !asked.contains(&wish.partition));
+    let is_other =
+        |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| !asked.contains(&wish.partition));
     let others = before.into_iter().flat_map(|text| text.split(',')).filter(is_other).map(str::to_owned);
     wishes.iter().map(ElectionRequest::to_string).chain(others).collect()
 }

@@ -280,7 +280,8 @@ impl ImageBuilder {
         self.assembler.set_settings(Settings::of(&cluster.spec));
         self.assembler.set_zones(cluster.spec.zones.clone().unwrap_or_default());
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
-        let declared = DeclaredRestore::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
+        let declared =
+            DeclaredRestore::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.assembler.set_declared(declared.map(|declared| declared.id));
         self.wanted = Some(cluster.spec.broker_ids());
         self.needs_liveness_check = true;

@@ -14,12 +14,12 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{Patch, PatchParams},
 };
-use milena_control::{Answered, IsrChange};
+use milena_control::{IsrChange, OutcomeCallback};
 use milena_crds::{
     KafkaPartitions,
     partition::{PartitionKey, RemoteChange},
 };
-use milena_kubeclient::Patience;
+use milena_kubeclient::WriteTimeout;
 use milena_replication::Outcome;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -72,18 +72,18 @@ pub struct Isr {
     broker: i32,
     api: Api<KafkaPartitions>,
     objects: Arc<RwLock<Objects>>,
-    patience: Patience,
+    patience: WriteTimeout,
 }
 
 impl Isr {
     /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
     pub fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
-        Isr { broker: place.broker, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) }
+        Isr { broker: place.broker, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) }
     }
 
     /// Writes the changes, and reports their outcomes to `answered` as each object completes.
-    pub async fn change(&self, changes: &[IsrChange], mut answered: Answered<'_>) {
+    pub async fn change(&self, changes: &[IsrChange], mut answered: OutcomeCallback<'_>) {
         // A partition without a known object was deleted, or the watch has not delivered it yet.
         let mut unknown = Vec::new();
         let mut by_object: BTreeMap<Arc<str>, Vec<usize>> = BTreeMap::new();
@@ -294,7 +294,7 @@ mod tests {
         let objects = Arc::new(RwLock::new(Objects::default()));
         objects.write().apply(&object("demo-0", &["0", "1"]));
         let api = Api::namespaced(Client::new(tower::service_fn(answer), "default"), "default");
-        let isr = Isr { broker: 0, api, objects, patience: Patience::new(ISR_REQUEST_TIMEOUT) };
+        let isr = Isr { broker: 0, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) };
         let old = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let change = Change { old: old.parse().unwrap(), new: old.parse().unwrap() };
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });

@@ -7,18 +7,36 @@ mod clock_skew;
 pub mod record;
 pub mod snapshots;
 
-use std::{collections::BTreeMap, sync::{Arc, atomic::{AtomicU64, Ordering}}, thread, time::{Duration, Instant}};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+    time::{Duration, Instant},
+};
 
-use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference, jiff::Timestamp};
+use k8s_openapi::{
+    api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::OwnerReference, jiff::Timestamp,
+};
 use kube::{Api, Client, Resource as _, api::PostParams};
 use milena_crds::{KafkaCluster, partition::Offline};
-use milena_kubeclient::{Access, Patience};
+use milena_kubeclient::{Access, WriteTimeout};
 use milena_storage::LogDir;
-use tokio::{sync::watch, time::{MissedTickBehavior, interval, sleep, timeout}};
+use tokio::{
+    sync::watch,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{AGENT, MANAGER, api_error, broker_identity::BrokerIdentity, forbidden::Forbidden, outage::{Outage, causes}};
+use super::{
+    AGENT, MANAGER, api_error,
+    broker_identity::BrokerIdentity,
+    forbidden::Forbidden,
+    outage::{Outage, causes},
+};
 use record::{DURATION, Holder, Incarnation, LeaseReport, Phase, epoch, next_epoch};
 use snapshots::{Snapshot, StartupEvidence, marked};
 
@@ -206,7 +224,7 @@ struct LeaseRenewer {
     held: Option<Lease>,
     /// The annotations of the last successful write. Unlike `held`, they survive a failed attempt.
     written: BTreeMap<String, String>,
-    patience: Patience,
+    patience: WriteTimeout,
     /// The Lease as written by a process that superseded this one, and when that version was first seen.
     rival: Option<(Lease, Instant)>,
     outage: Outage,
@@ -234,7 +252,7 @@ impl LeaseRenewer {
             states,
             held: None,
             written: BTreeMap::new(),
-            patience: Patience::new(ATTEMPT_TIMEOUT),
+            patience: WriteTimeout::new(ATTEMPT_TIMEOUT),
             rival: None,
             outage: Outage::default(),
             forbidden: Forbidden::default(),

@@ -50,7 +50,7 @@ use k8s_openapi::jiff::Timestamp;
 use kafka_protocol::ResponseError;
 use kube::Client;
 use milena_control::{
-    Answered, ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, Refusal, Scope,
+    ConfigChanges, ControlPlane, IsrChange, Lineage, Mirrored, NewTopic, OutcomeCallback, Refusal, Scope,
     cluster::{ClusterImage, Entity, Topic},
     listeners::WantedListeners,
     quotas::{QuotaChanges, QuotaEntity},
@@ -426,7 +426,7 @@ impl ControlPlane for Kubernetes {
         async move { self.topics.reassign(id?, &moves, replicas).await }.boxed()
     }
 
-    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: Answered<'a>) -> BoxFuture<'a, ()> {
+    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()> {
         async move { self.isr.change(&changes, answered).await }.boxed()
     }
 

@@ -3,7 +3,11 @@
 //! The broker writes a plan to disk before it acts on it, so it blocks the same writes after a restart while
 //! the API server is down (rule 15).
 
-use std::{fs, io, path::{Path, PathBuf}, sync::Arc};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use k8s_openapi::api::core::v1::Secret;
 use milena_control::{cluster::ClusterImage, private_file};

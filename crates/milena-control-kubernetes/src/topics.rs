@@ -7,7 +7,9 @@ use kube::{
     Api, Client, ResourceExt as _,
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
-use milena_control::{ConfigChanges, Earlier, Mirrored, NewTopic, Refusal, mirrored::MIRROR_OF, wanted};
+use milena_control::{
+    ConfigChanges, Mirrored, NewTopic, Refusal, TopicRestore, mirrored::MIRROR_OF, partition_requests,
+};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -110,7 +112,12 @@ impl Topics {
     }
 
     /// Restores a deleted topic, with its spec and annotations, into the KafkaTopic of the topic `replaced`.
-    async fn replace(&self, replaced: Uuid, topic: &NewTopic, earlier: &Earlier) -> Result<Uuid, Refusal> {
+    async fn replace(
+        &self,
+        replaced: Uuid,
+        topic: &NewTopic,
+        earlier: &TopicRestore,
+    ) -> Result<Uuid, Refusal> {
         self.change(replaced, |there| {
             // A merge patch keeps the keys that it does not name, so delete the old ones explicitly.
             let mut config: BTreeMap<&String, Option<&str>> =

@@ -19,7 +19,7 @@ use milena_control::{
     cluster::ClusterImage,
     mirrored::is_user_of_mirror,
     quotas,
-    quotas::{QuotaChanges, QuotaEntity, Whose},
+    quotas::{QuotaChanges, QuotaEntity, QuotaSubject},
     users::{CredentialEdit, UserEdit, edited_credentials, is_empty, new_spec, object_names},
 };
 use milena_crds::{
@@ -172,8 +172,10 @@ impl Users {
     pub async fn alter_quotas(&self, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
         let QuotaEntity { user, client } = entity;
         let of_users = match user {
-            Some(Whose::Named(user)) => return self.alter(&user, &UserEdit::Quotas(client, changes)).await,
-            Some(Whose::Others) => true,
+            Some(QuotaSubject::Named(user)) => {
+                return self.alter(&user, &UserEdit::Quotas(client, changes)).await;
+            }
+            Some(QuotaSubject::Others) => true,
             None => false,
         };
         let change = |cluster: &mut KafkaCluster| {

@@ -10,16 +10,32 @@
 //! A change has taken effect only once an image shows it. Partition states change only by compare-and-swap
 //! (rule 1), and data is removed only after its deletion is recorded (rule 12).
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use kafka_protocol::ResponseError;
-use milena_crds::{KafkaMirror, KafkaUserSpec, mirror::Serving, moves::Moves, names, partition::{PartitionKey, PartitionState, RemoteChange}, settings::Config, elections::ElectionRequest};
+use milena_crds::{
+    KafkaMirror, KafkaUserSpec,
+    elections::ElectionRequest,
+    mirror::Serving,
+    moves::Moves,
+    names,
+    partition::{PartitionKey, PartitionState, RemoteChange},
+    settings::Config,
+};
 use milena_replication::{Change, Outcome};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::{cluster::{ClusterImage, Topic}, listeners::WantedListeners, quotas::{QuotaChanges, QuotaEntity}, users::{AclChanges, CredentialEdit}};
+use crate::{
+    cluster::{ClusterImage, Topic},
+    listeners::WantedListeners,
+    quotas::{QuotaChanges, QuotaEntity},
+    users::{AclChanges, CredentialEdit},
+};
 
 pub use case_collision::check_case_collision;
 pub use lineage::Lineage;

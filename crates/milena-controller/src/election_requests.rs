@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
-use milena_crds::elections::{ElectionType, ElectionRequest, parse};
+use milena_crds::elections::{ElectionRequest, ElectionType, parse};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;
@@ -107,7 +107,8 @@ impl Controller {
             }
             match parse(text) {
                 Ok(wishes) => {
-                    let key = |wish: &ElectionRequest| PartitionKey { topic_id: id, partition: wish.partition };
+                    let key =
+                        |wish: &ElectionRequest| PartitionKey { topic_id: id, partition: wish.partition };
                     asked.wishes.extend(wishes.into_iter().map(|wish| (key(&wish), wish)));
                     asked.topics.push((name.clone(), id, None));
                     self.dirty_chunks.extend(self.chunks.chunks_of(id));

@@ -15,7 +15,7 @@
 //! - After an etcd restore, partitions are on hold until their latest states are recovered from the brokers
 //!   (rule 13).
 //!
-//! Rule numbers refer to `docs/rules.md`.
+//! Rule numbers refer to `docs/internals/safety-rules.md`.
 
 mod adoption;
 mod assignments;

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::{Balance, Pinned};
-use milena_crds::elections::{ElectionType, ElectionRequest};
+use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_internal::usage::{Origin, Response};
@@ -199,8 +199,11 @@ impl Controller {
                     continue;
                 }
                 one.elections_left -= 1;
-                let wish =
-                    ElectionRequest { kind: ElectionType::Preferred, partition: key.partition, leader_epoch: None };
+                let wish = ElectionRequest {
+                    kind: ElectionType::Preferred,
+                    partition: key.partition,
+                    leader_epoch: None,
+                };
                 self.ask_elections(key.topic_id, [wish]);
             }
             self.load_balancer.under_way.push(one);

@@ -99,7 +99,8 @@ impl Restore {
             state.into_iter().chain([(heard.refuses, 0)])
         });
         let skipped = (ballot.state.leader_epoch.saturating_add(self.skipped_epochs), 0);
-        let back = self.newest(ballot.state).restore_above(named.chain([ballot.state.epochs(), skipped])).ok()?;
+        let back =
+            self.newest(ballot.state).restore_above(named.chain([ballot.state.epochs(), skipped])).ok()?;
         let elected = Election { state: &back, ..*ballot }.decide();
         let why =
             if self.missing.is_empty() { ElectionReason::Restored } else { ElectionReason::RestoredWithout };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use milena_admin::{Cluster, Config, Properties};
-use milena_crds::mirror::{ClientProperties, MirrorPlan, MirrorReport, MirrorFindings, Phase};
+use milena_crds::mirror::{ClientProperties, MirrorFindings, MirrorPlan, MirrorReport, Phase};
 use milena_node::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch;

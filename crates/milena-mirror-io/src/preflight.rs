@@ -13,7 +13,7 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Error, Result, Topics};
 use milena_auth::acl::AclResourceType;
-use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
+use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::{
     preflight::{
         BrokerConfigs, MAX_TRANSACTION_TIMEOUT, PROBE_NAME, SourceLimits, config_keys, idle_groups_blocker,

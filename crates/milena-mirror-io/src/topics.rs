@@ -12,7 +12,7 @@ pub(super) mod requests;
 use std::{sync::Arc, time::Duration};
 
 use milena_admin::Error;
-use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
+use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason};
 use milena_node::peers::Peers;
 use tokio::{task::JoinSet, time::sleep};

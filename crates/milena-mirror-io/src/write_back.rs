@@ -9,7 +9,7 @@ mod writer;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use milena_crds::mirror::{Lag, MirrorPlan, MirrorFindings, Phase, ReadyPartition};
+use milena_crds::mirror::{Lag, MirrorFindings, MirrorPlan, Phase, ReadyPartition};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason, selects_topic};
 use milena_replicas::View;
 use tokio::{

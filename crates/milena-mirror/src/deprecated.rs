@@ -118,7 +118,7 @@ pub mod records {
 }
 
 pub mod topics {
-    use milena_crds::mirror::{MirrorPlan, MirrorIssue};
+    use milena_crds::mirror::{MirrorIssue, MirrorPlan};
 
     #[doc(hidden)]
     pub use crate::topics::{acls as rights, configs as settings, describe_acls_v0 as first_acls};

@@ -19,7 +19,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::{
-    mirror::{MirrorPlan, MirrorFindings, Phase, TopicsReport, MirrorIssue},
+    mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase, TopicsReport},
     names,
 };
 use uuid::Uuid;

@@ -53,7 +53,8 @@ impl Partition {
     pub(super) fn listen_to_bucket(self: &Arc<Self>) {
         let Some(archived) = self.archived() else { return };
         let replica = Arc::downgrade(self);
-        archived.on_news(move || replica.upgrade().iter().for_each(|replica| replica.watchers.mark()));
+        archived
+            .set_reader_wakeup(move || replica.upgrade().iter().for_each(|replica| replica.watchers.mark()));
     }
 
     /// Returns the partition's log in the bucket, if the broker has one.

@@ -16,7 +16,7 @@
 //! - A follower truncates only where its log diverges from the leader's, never to the high watermark (rule
 //!   6).
 //!
-//! Rule numbers refer to `docs/rules.md`.
+//! Rule numbers refer to `docs/internals/safety-rules.md`.
 
 mod deprecated;
 mod exchange;

@@ -1,7 +1,7 @@
 //! Test-only switches for the safety rules. The simulation disables one rule at a time to prove that it
 //! detects the resulting failure. Outside tests, every rule is always enabled.
 
-/// A safety rule that these state machines enforce. Rule numbers refer to `docs/rules.md`.
+/// A safety rule that these state machines enforce. Rule numbers refer to `docs/internals/safety-rules.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// A proposal whose response was lost stays pending until a later partition epoch is seen (rule 1).

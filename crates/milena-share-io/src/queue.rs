@@ -8,7 +8,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 use kafka_protocol::ResponseError;
 use milena_control::Refusal;
 use milena_coordinators::{
-    share_partition::{AcknowledgeError, Acknowledgements, SharePartition, FetchLimits},
+    share_partition::{AcknowledgeError, Acknowledgements, FetchLimits, SharePartition},
     share_state::SharePartitionKey,
 };
 use milena_replicas::{Partition, Reach, View};

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_coordinators::share_partition::{Acquired, LogBatch, FetchLimits};
+use milena_coordinators::share_partition::{Acquired, FetchLimits, LogBatch};
 use milena_protocol::Records;
 use milena_records::{BatchHeader, Batches};
 use milena_replicas::{FetchFrom, Partition, PartitionError, Reach, ReadLimits};

@@ -1,4 +1,4 @@
-//! Names of a cluster's Kubernetes objects. They are a stable interface; see docs/architecture.md.
+//! Names of a cluster's Kubernetes objects. They are a stable interface; see docs/internals/design.md.
 
 use uuid::Uuid;
 

@@ -1,4 +1,4 @@
-//! Generates docs/settings.md.
+//! Generates docs/reference/configuration.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -88,7 +88,7 @@ These configs are rejected in a KafkaCluster and from `kafka-configs.sh`, unless
 |---|---|
 ";
 
-/// Returns the content of docs/settings.md.
+/// Returns the content of docs/reference/configuration.md.
 #[must_use]
 pub fn settings_page() -> String {
     let usual: Vec<String> =

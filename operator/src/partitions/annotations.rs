@@ -83,7 +83,8 @@ pub async fn take_out_elections(context: Context, handle: Arc<Handle>, done: Vec
 async fn take_out_election(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
     // A rejected election may be requested again.
-    let is_refused = |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
+    let is_refused =
+        |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();
     let request = Done {
         namespace: &handle.name.0,

@@ -48,8 +48,9 @@ pub fn status(user: &KafkaUser, verdict: Result<(), Trouble>) -> KafkaUserStatus
         ));
     }
     let ready = condition(user, READY, value, reason, message);
-    let differs =
-        user.unapplied_spec().map(|message| condition(user, SPEC_APPLIED, "False", "UserStaysAsItIs", message));
+    let differs = user
+        .unapplied_spec()
+        .map(|message| condition(user, SPEC_APPLIED, "False", "UserStaysAsItIs", message));
     let there = user.status.as_ref().and_then(|status| status.cluster.clone());
     KafkaUserStatus {
         conditions: std::iter::once(ready).chain(differs).collect(),

@@ -22,7 +22,7 @@ def arguments():
     parser.add_argument("--rounds", type=int, help="times that each row is measured with each server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
     parser.add_argument("--without-kafka", action="store_true", help="Milena alone, though Kafka is there")
-    parser.add_argument("--write", action="store_true", help="measures the rows of docs/benchmarks.md, and renews it")
+    parser.add_argument("--write", action="store_true", help="measures the rows of docs/reference/benchmarks.md, and renews it")
     parser.add_argument("--keep", action="store_true", help="adds to the results of the last run")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="where servers keep their data (/var/tmp)")
     parser.add_argument("--port", type=int, help="first port; Kafka's are 50 further on")
@@ -58,7 +58,7 @@ def main():
         (OUT / "benchmarks.md").write_text(text)
         report.write_plot(results, OUT)
     if options.write and not runner.failures:
-        report.write_headlines(results, plan, home, servers.REPOSITORY / "docs/benchmarks.md")
+        report.write_headlines(results, plan, home, servers.REPOSITORY / "docs/reference/benchmarks.md")
     return 1 if runner.failures else 0
 
 

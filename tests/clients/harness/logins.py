@@ -1,4 +1,4 @@
-"""Ways to log in, in the settings of each client. docs/security.md has the same ones."""
+"""Ways to log in, in the settings of each client. docs/guides/security.md has the same ones."""
 
 from dataclasses import asdict, dataclass
 

@@ -6,7 +6,7 @@ from . import clients
 
 HEADER = """# Client matrix
 
-Written by the tests in `tests/clients` (`tests/clients/run --matrix docs/clients.md`): every cell is a test that
+Written by the tests in `tests/clients` (`tests/clients/run --matrix docs/reference/clients.md`): every cell is a test that
 drove the real client against the real broker. `yes`: passed. `no`: failed. `-`: the client cannot do it.
 
 """

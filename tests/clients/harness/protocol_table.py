@@ -1,4 +1,4 @@
-"""The text of docs/protocol.md: Apache Kafka's own definitions beside what a running broker answers."""
+"""The text of docs/reference/protocol.md: Apache Kafka's own definitions beside what a running broker answers."""
 
 import re
 
@@ -121,7 +121,7 @@ def refusal(client, scope, name, setting):
 
 def without_effect():
     """Names from the page that the table of settings is written to."""
-    page = (REPOSITORY / "docs/settings.md").read_text()
+    page = (REPOSITORY / "docs/reference/configuration.md").read_text()
     section = page.partition("\n## Accepted but ignored")[2].partition("\n## ")[0]
     return {name for row in section.splitlines() for name in re.findall("`(.*?)`", row.rpartition(" | ")[2])}
 

@@ -64,7 +64,7 @@ class Page:
 
 @contextlib.contextmanager
 def page(space: Namespace, cluster: str) -> Iterator[Page]:
-    """The page of a cluster, by a port-forward to its Service as docs/page.md has it, but at any free port."""
+    """The page of a cluster, by a port-forward to its Service as docs/guides/web-console.md has it, but at any free port."""
     command = ["kubectl", "-n", space.name, "port-forward", f"service/{cluster}-bootstrap", ":9404"]
     with subprocess.Popen(command, text=True, stdout=subprocess.PIPE) as forward:
         try:

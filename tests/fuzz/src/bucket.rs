@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use milena_archive::{
     bucket::{Bucket, DataDirectory, Ownership, Renewal, Standing, Token, TokenFile, TokenStore},
-    catalog::{Beginning, Catalog, CatalogTopic, Claim, Filter, History, read_summary},
+    catalog::{RestorePlan, Catalog, CatalogTopic, Claim, Filter, History, read_summary},
     layout::ObjectId,
-    manifest::{Manifest, Place, Segment},
+    manifest::{Manifest, OriginLocation, Segment},
 };
 use uuid::Uuid;
 
@@ -31,8 +31,8 @@ fn with_object<T>(name: &str, content: &[u8], read: impl AsyncFnOnce(Bucket) -> 
 pub fn manifest(input: &[u8]) {
     let Ok(mut manifest) = Manifest::decode(input) else { return };
     assert_eq!(Manifest::decode(&manifest.encode()).as_ref(), Ok(&manifest));
-    let place = Place { url: "s3://memory/origin".to_owned(), topic_id: Uuid::nil() };
-    Manifest::borrowed(&manifest, &place, manifest.end_at(5)).borrow_anew(&manifest, &place);
+    let place = OriginLocation { url: "s3://memory/origin".to_owned(), topic_id: Uuid::nil() };
+    Manifest::borrowed(&manifest, &place, manifest.end_at(5)).refresh_borrowed(&manifest, &place);
     let _ = (manifest.bytes(), manifest.epoch_end(1), manifest.known_objects());
     manifest.raise_start(5, 0);
     manifest.cut(15, 0);
@@ -107,7 +107,7 @@ pub fn read_claim(input: &[u8]) -> bool {
 
 fn sample_manifest() -> Manifest {
     let mut manifest = Manifest::empty(0);
-    manifest.origins.push(Place { url: "s3://memory/origin".to_owned(), topic_id: Uuid::from_u128(7) });
+    manifest.origins.push(OriginLocation { url: "s3://memory/origin".to_owned(), topic_id: Uuid::from_u128(7) });
     for (start, origin, is_tail) in [(0, Some(0), false), (10, None, true)] {
         let segment = Segment {
             id: ObjectId { first_offset: start, leader_epoch: 1, random: 7, is_tail },
@@ -159,7 +159,7 @@ pub fn catalogs() -> Vec<Vec<u8>> {
     let catalog =
         Catalog { sequence: Some(1), topics: [("orders".to_owned(), topic)].into(), ..Catalog::default() };
     let topics = catalog.choose(Filter { topics: &[], excluded: &[] }).expect("all topics");
-    let beginning = Some(Beginning { topics, ..Beginning::default() });
+    let beginning = Some(RestorePlan { topics, ..RestorePlan::default() });
     let claim = Claim { incarnation: Some(TOKEN.series), beginning, ..Claim::default() };
     with_object(CATALOG, &[], async |bucket| {
         catalog.write(&bucket, 0).await.expect("a write to memory");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
-use milena_node::auth::authorization::Rights;
+use milena_node::auth::authorization::Permissions;
 use milena_replicas::{Mailbox, View, clock};
 
 use crate::{
@@ -74,8 +74,8 @@ impl Fetch {
     }
 
     /// Returns the topics for which Kubernetes RBAC has not yet decided whether the client may read them.
-    pub fn unknown_topics(&self, view: &View, rights: &Rights) -> Vec<Arc<str>> {
-        if !rights.asks_kubernetes() {
+    pub fn unknown_topics(&self, view: &View, rights: &Permissions) -> Vec<Arc<str>> {
+        if !rights.uses_rbac() {
             return Vec::new();
         }
         match &self.of {

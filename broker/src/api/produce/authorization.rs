@@ -11,10 +11,10 @@ const WRITE: AclOperation = AclOperation::Write;
 
 /// Returns whether Kubernetes must be asked about one of the request's topics or its transactional ID.
 pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
-    call.rights.asks_kubernetes() && {
+    call.rights.uses_rbac() && {
         let (topics, id) = (topics(call, request), transactional_id(request));
-        call.rights.has_to_learn(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
-            || call.rights.has_to_learn(WRITE, AclResourceType::TransactionalId, id)
+        call.rights.needs_review(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
+            || call.rights.needs_review(WRITE, AclResourceType::TransactionalId, id)
     }
 }
 
@@ -48,7 +48,7 @@ fn topics(call: &Call, request: &ProduceRequest) -> Vec<String> {
 /// # Errors
 /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 pub fn allow_transaction(call: &Call, request: &ProduceRequest) -> Result<(), ResponseError> {
-    if call.rights.are_all() {
+    if call.rights.is_unrestricted() {
         return Ok(());
     }
     let may = transactional_id(request)

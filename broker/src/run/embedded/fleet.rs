@@ -199,7 +199,7 @@ impl Fleet {
     /// Stops all brokers cleanly.
     pub async fn stop_all(self) {
         let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
-        join_all(brokers.iter().map(milena_archive_io::write_last_moment)).await;
+        join_all(brokers.iter().map(milena_archive_io::write_final_restore_point)).await;
         join_all(self.running.into_values().map(Running::stop)).await;
     }
 }

@@ -11,7 +11,7 @@ use milena_internal::{
     Member,
     introduction::members::{Registration, annotation_of, object_name},
 };
-use milena_kubeclient::Patience;
+use milena_kubeclient::WriteTimeout;
 use serde_json::json;
 use tokio::{task::JoinSet, time::sleep};
 use tracing::{debug, info, warn};
@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for a write.
-static PATIENCE: Patience = Patience::new(Duration::from_secs(5));
+static PATIENCE: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
 /// Pause after a write. A successful write arrives through the watch meanwhile; a failed one is then retried.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);
 

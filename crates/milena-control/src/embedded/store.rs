@@ -6,19 +6,36 @@ mod mirrors;
 mod topics;
 mod users;
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use k8s_openapi::{apimachinery::pkg::api::resource::Quantity, jiff::Timestamp};
 use kafka_protocol::ResponseError;
 use milena_controller::{Broker, ChunkWrite, Cluster, Controller, HandledAnnotation, Liveness, Note, Plan};
-use milena_crds::{KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser, cluster::Storage, credentials::UserCredentials, deleted::{kept_for, PermanentDeletions}, names, partition::{Offline, PartitionKey, RemoteChange}, settings::{Config, usual}, user::SharedQuotas, elections::ElectionRequest};
+use milena_crds::{
+    KafkaCluster, KafkaClusterSpec, KafkaPartitions, KafkaTopic, KafkaUser,
+    cluster::Storage,
+    credentials::UserCredentials,
+    deleted::{PermanentDeletions, kept_for},
+    elections::ElectionRequest,
+    names,
+    partition::{Offline, PartitionKey, RemoteChange},
+    settings::{Config, usual},
+    user::SharedQuotas,
+};
 use milena_replication::Outcome;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::files::{FileError, ObjectFiles};
-use crate::{ConfigChanges, IsrChange, Refusal, assembler::Assembler, cluster::{BrokerInfo, ClusterImage, Entity, Settings}};
+use crate::{
+    ConfigChanges, IsrChange, Refusal,
+    assembler::Assembler,
+    cluster::{BrokerInfo, ClusterImage, Entity, Settings},
+};
 
 pub use users::check_rule;
 

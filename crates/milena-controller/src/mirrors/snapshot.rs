@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_crds::mirror::{
-    Blocker, ComparedPartition, Lag, MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, MirrorIssue,
+    Blocker, ComparedPartition, Lag, MirrorIssue, MirrorPlan, MirrorRecords, MirrorReport, Phase,
+    ReadyPartition,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};
 use uuid::Uuid;

@@ -1,7 +1,7 @@
 //! Requested, unclean and automatic preferred leader elections.
 
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::elections::{ElectionType, ElectionRequest};
+use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState};
 

@@ -9,7 +9,7 @@ mod sources;
 use std::time::Duration;
 
 use milena_crds::mirror::Phase::{Draining, Following, Here, Holding, Returning};
-use milena_crds::mirror::{Lag, Serving, MirrorIssue};
+use milena_crds::mirror::{Lag, MirrorIssue, Serving};
 use milena_crds::names;
 
 use crate::mirrors::{Mirrors, Reports, is_status_due, new_troubles};

@@ -55,8 +55,11 @@ impl<'a> Exposure<'a> {
         for parent in [config].into_iter().chain(services) {
             exposure.add_source_ranges(parent.get("loadBalancerSourceRanges").texts())?;
         }
-        let mut texts = exposure.annotations.iter().flat_map(|(key, value)| [key, value]);
-        if exposure.has_private_address && !texts.any(|text| text.to_lowercase().contains("internal")) {
+        let is_internal = exposure
+            .annotations
+            .iter()
+            .any(|(key, value)| format!("{key}={value}").to_lowercase().contains("internal"));
+        if exposure.has_private_address && !is_internal {
             return Err(
                 "only its fixed private addresses keep it private, and Strimzi's Services still use them",
             );

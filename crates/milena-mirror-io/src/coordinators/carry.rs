@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use milena_coordinators::transactions::{PlaceholderKind, Producer};
-use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase, MirrorIssue};
+use milena_crds::mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase};
 use milena_mirror::{
     records::{Blocker, LogProducer, OpenTransaction, TransactionIndex, check_transactions},
     topics::{first_few, warning_trouble},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use milena_coordinators::transactions::State;
-use milena_crds::mirror::{Blocker, MirrorPlan, MirrorFindings, Phase, ReadyPartition, MirrorIssue};
+use milena_crds::mirror::{Blocker, MirrorFindings, MirrorIssue, MirrorPlan, Phase, ReadyPartition};
 use milena_mirror::{
     coordinators::{OffsetFollower, Stage},
     topics::{blocking_trouble, first_few},

@@ -18,7 +18,7 @@ use kafka_protocol::{
 use milena_admin::{Connection, Error, Kafka};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::groups::{self, Response};
-use milena_crds::mirror::{Phase, MirrorIssue};
+use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{GroupCoordinator, show_topics};
 use parking_lot::Mutex;

@@ -78,7 +78,11 @@ impl CoordinatorProxy {
             members: members.collect(),
         };
         if has_joined {
-            link.copy_members(&asked.group_id, SourceResponse::Joined(Box::new((member(), response.clone())))).await?;
+            link.copy_members(
+                &asked.group_id,
+                SourceResponse::Joined(Box::new((member(), response.clone()))),
+            )
+            .await?;
         }
         Ok((answer.error_code, response))
     }
@@ -96,7 +100,8 @@ impl CoordinatorProxy {
         call.check(answer.error_code)?;
         drop(call);
         let (member_id, generation_id) = (asked.member_id.to_string(), asked.generation_id);
-        let told = SourceResponse::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
+        let told =
+            SourceResponse::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
         link.copy_members(&asked.group_id, told).await?;
         Ok(answer.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
     }
@@ -256,8 +261,11 @@ impl CoordinatorProxy {
         call.check(code)?;
         link.listed.lock().remove(group_id);
         let copied = link.copied_members(group_id).await;
-        link.copy_members(group_id, SourceResponse::Gone(copied.into_iter().map(|member| member.member_id).collect()))
-            .await
+        link.copy_members(
+            group_id,
+            SourceResponse::Gone(copied.into_iter().map(|member| member.member_id).collect()),
+        )
+        .await
     }
 
     /// Merges the sources' groups into this broker's list. The source's group state wins, because the source

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use milena_crds::mirror::{Lag, MirrorPlan, MirrorFindings, Phase, ReadyPartition};
+use milena_crds::mirror::{Lag, MirrorFindings, MirrorPlan, Phase, ReadyPartition};
 use milena_mirror::{
     records::{EndOffsets, Fault, Faults, Readiness},
     topics::claims::may_fetch,

@@ -8,8 +8,8 @@ use kafka_protocol::{
 };
 use milena_admin::{Cluster, Error, Result};
 use milena_auth::acl::Binding;
-use milena_control::quotas::{Quota, QuotaEntity, Whose};
-use milena_crds::mirror::{MirrorPlan, Phase, MirrorIssue};
+use milena_control::quotas::{Quota, QuotaEntity, QuotaSubject};
+use milena_crds::mirror::{MirrorIssue, MirrorPlan, Phase};
 use milena_mirror::topics::{
     acls::{SourceQuotas, shared_quota_changes, user_changes},
     blocking_trouble,
@@ -105,9 +105,9 @@ fn is_refusal(error: &Error) -> bool {
 }
 
 fn describe_entity(entity: &QuotaEntity) -> String {
-    let part = |kind: &str, whose: &Option<Whose>| match whose.as_ref()? {
-        Whose::Others => Some(format!("the default {kind}")),
-        Whose::Named(name) => Some(format!("{kind} {name}")),
+    let part = |kind: &str, whose: &Option<QuotaSubject>| match whose.as_ref()? {
+        QuotaSubject::Others => Some(format!("the default {kind}")),
+        QuotaSubject::Named(name) => Some(format!("{kind} {name}")),
     };
     [part("user", &entity.user), part("client", &entity.client)]
         .into_iter()
@@ -161,7 +161,7 @@ async fn list_quotas(source: &Cluster, left_out: &mut Vec<String>) -> Result<Sou
     for entry in response.entries.unwrap_or_default() {
         let whose = |kind: &str| {
             let name = &entry.entity.iter().find(|part| *part.entity_type == *kind)?.entity_name;
-            Some(name.as_ref().map_or(Whose::Others, |name| Whose::Named(name.to_string())))
+            Some(name.as_ref().map_or(QuotaSubject::Others, |name| QuotaSubject::Named(name.to_string())))
         };
         let entity = QuotaEntity { user: whose("user"), client: whose("client-id") };
         for limit in &entry.values {

@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use milena_admin::{Cluster, Result, Topics};
 use milena_control::cluster::Topic;
 use milena_crds::{
-    mirror::{ClaimOutcome, ComparedPartition, MirrorPlan, MirrorFindings, TopicsReport},
+    mirror::{ClaimOutcome, ComparedPartition, MirrorFindings, MirrorPlan, TopicsReport},
     partition::PartitionKey,
 };
 use milena_mirror::topics::{

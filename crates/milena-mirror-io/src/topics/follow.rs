@@ -17,7 +17,7 @@ use milena_control::{
 };
 use milena_crds::{
     deleted::kept_for,
-    mirror::{MirrorPlan, MirrorFindings, Phase, MirrorIssue},
+    mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
     moves::Moves,
     settings::Config,
 };

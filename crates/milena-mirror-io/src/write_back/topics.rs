@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use milena_admin::{Cluster, Error, Result};
 use milena_control::{Mirrored, cluster::Topic};
-use milena_crds::mirror::{MirrorPlan, MirrorFindings, Phase};
+use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{
     Listing, active_mirror, blocking_trouble, first_few, selects_topic, warning_trouble,
 };

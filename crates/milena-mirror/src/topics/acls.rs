@@ -7,7 +7,7 @@ use milena_auth::acl::{AclOperation, AclPatternType, AclResourceType, Binding};
 use milena_control::{
     cluster::Users,
     mirrored::user_object,
-    quotas::{self, Quota, QuotaChanges, QuotaEntity, Whose},
+    quotas::{self, Quota, QuotaChanges, QuotaEntity, QuotaSubject},
     users::{AclChanges, UserEdit, is_empty, new_spec},
 };
 use milena_crds::{
@@ -76,7 +76,7 @@ pub fn user_changes(
         user.push(UserEdit::Acls(AclChanges { add: vec![rule], remove: Vec::new() }));
     }
     for ((entity, quota), value) in quotas.into_iter().flatten() {
-        if let Some(Whose::Named(user)) = &entity.user {
+        if let Some(QuotaSubject::Named(user)) = &entity.user {
             let edit = UserEdit::Quotas(entity.client.clone(), [(*quota, Some(*value))].into());
             edits.entry(user.clone()).or_default().push(edit);
         }
@@ -118,7 +118,8 @@ pub fn shared_quota_changes(
     let (mut changes, mut differing) = (BTreeMap::<QuotaEntity, QuotaChanges>::new(), Vec::new());
     let all = quotas::all(users);
     let keys: BTreeSet<_> = before.keys().chain(now.keys()).collect();
-    for key @ (entity, quota) in keys.into_iter().filter(|(it, _)| !matches!(it.user, Some(Whose::Named(_))))
+    for key @ (entity, quota) in
+        keys.into_iter().filter(|(it, _)| !matches!(it.user, Some(QuotaSubject::Named(_))))
     {
         let (ours, wanted) = (all.get(entity).and_then(|quotas| quota.of(quotas)), now.get(key).copied());
         if ours == wanted {

@@ -2,7 +2,7 @@
 //! of the same name. A claim is allowed only if it loses no local record.
 
 use milena_control::cluster::{ClusterImage, Topic};
-use milena_crds::mirror::{MirrorPlan, MirrorIssue};
+use milena_crds::mirror::{MirrorIssue, MirrorPlan};
 
 use super::{SourceTopic, active_mirror, blocking_trouble, selects_topic, stays_local};
 pub use crate::deprecated::claims::*;

@@ -9,7 +9,7 @@ use std::{
 use kafka_protocol::{ResponseError, messages::MetadataResponse};
 use milena_control::cluster::Topic;
 use milena_crds::{
-    mirror::{MirrorPlan, MirrorIssue},
+    mirror::{MirrorIssue, MirrorPlan},
     names,
 };
 use uuid::Uuid;

@@ -11,7 +11,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, bindings};
 use milena_control::{
     cluster::Users,
-    quotas::{Quota, QuotaEntity, Whose},
+    quotas::{Quota, QuotaEntity, QuotaSubject},
 };
 use milena_crds::{
     KafkaUser,
@@ -324,7 +324,7 @@ fn acls_are_narrowed_to_the_mirror_patterns() {
 
 #[test]
 fn locally_set_shared_quota_is_kept() {
-    let key = (QuotaEntity { user: Some(Whose::Others), client: None }, Quota::ProducerByteRate);
+    let key = (QuotaEntity { user: Some(QuotaSubject::Others), client: None }, Quota::ProducerByteRate);
     let source =
         |value: Option<f64>| value.map(|value| (key.clone(), value)).into_iter().collect::<SourceQuotas>();
     for (ours, before, now, change, differs) in [

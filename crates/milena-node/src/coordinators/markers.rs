@@ -1,15 +1,29 @@
 //! Sends transaction markers to partition leaders and writes them to local partitions.
 
-use std::{collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry}, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use kafka_protocol::{ResponseError, messages::{ProducerId, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse, write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic}, write_txn_markers_response::WritableTxnMarkerResult}, protocol::StrBytes};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ProducerId, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+        write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
+        write_txn_markers_response::WritableTxnMarkerResult,
+    },
+    protocol::StrBytes,
+};
 use milena_control::cluster::ClusterImage;
-use milena_coordinators::transactions::{Marker, Topics, PendingMarkers};
+use milena_coordinators::transactions::{Marker, PendingMarkers, Topics};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::{Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard};
+use super::{
+    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard,
+};
 use crate::peers::PeerRequestError;
 
 /// Request version used between brokers.
@@ -89,7 +103,7 @@ fn due(
     let mut all = Vec::new();
     shard.look(|coordinator| all.extend(coordinator.markers()));
     let view = coordinators.node.view();
-    let due = PendingMarkers::of(all, owed, |topic, index| leader(&view.image, topic, index));
+    let due = MarkerRoutes::of(all, owed, |topic, index| leader(&view.image, topic, index));
     mark_markers_written(shard, &due.gone);
     mark_markers_lost(shard, &due.overtaken);
     due.by_leader
@@ -97,7 +111,7 @@ fn due(
 
 /// Pending markers, grouped by the action they need.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct PendingMarkers {
+struct MarkerRoutes {
     by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
     /// Markers for deleted partitions.
     gone: Vec<PendingMarkers>,
@@ -105,9 +119,13 @@ struct PendingMarkers {
     overtaken: Vec<PendingMarkers>,
 }
 
-impl PendingMarkers {
-    fn of(all: Vec<PendingMarkers>, owed: &InFlightMarkers, leader: impl Fn(&str, i32) -> Leader) -> PendingMarkers {
-        let mut due = PendingMarkers::default();
+impl MarkerRoutes {
+    fn of(
+        all: Vec<PendingMarkers>,
+        owed: &InFlightMarkers,
+        leader: impl Fn(&str, i32) -> Leader,
+    ) -> MarkerRoutes {
+        let mut due = MarkerRoutes::default();
         for untold in all {
             let (mut leaders, mut deleted, mut is_overtaken) = (BTreeMap::new(), Topics::new(), false);
             for (topic, indexes) in &untold.partitions {
@@ -175,7 +193,11 @@ fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     topic.partition(index).and_then(|state| state.leader).map_or(Leader::Unknown, Leader::Is)
 }
 
-async fn send_to_leader(coordinators: Arc<Coordinators>, leader: i32, untold: Vec<PendingMarkers>) -> SendResult {
+async fn send_to_leader(
+    coordinators: Arc<Coordinators>,
+    leader: i32,
+    untold: Vec<PendingMarkers>,
+) -> SendResult {
     let outcomes = if leader == coordinators.node.id {
         Ok(join_all(untold.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions))).await)
     } else {
@@ -319,11 +341,11 @@ mod tests {
     #[test]
     fn a_marker_that_a_former_leader_may_still_read_is_sent_with_a_higher_epoch() {
         let owed = InFlightMarkers::from([(1, HashMap::from([("id".into(), untold(3))]))]);
-        let due = |epoch, leader| PendingMarkers::of(vec![untold(epoch)], &owed, |_, _| Leader::Is(leader));
-        assert_eq!(due(3, 2), PendingMarkers { overtaken: vec![untold(3)], ..PendingMarkers::default() });
+        let due = |epoch, leader| MarkerRoutes::of(vec![untold(epoch)], &owed, |_, _| Leader::Is(leader));
+        assert_eq!(due(3, 2), MarkerRoutes { overtaken: vec![untold(3)], ..MarkerRoutes::default() });
         for (epoch, leader) in [(4, 2), (3, 1)] {
             let by_leader = BTreeMap::from([(leader, vec![untold(epoch)])]);
-            assert_eq!(due(epoch, leader), PendingMarkers { by_leader, ..PendingMarkers::default() });
+            assert_eq!(due(epoch, leader), MarkerRoutes { by_leader, ..MarkerRoutes::default() });
         }
     }
 }

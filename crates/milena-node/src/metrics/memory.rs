@@ -24,7 +24,7 @@ impl MemoryMetrics {
     /// Creates the metrics and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> MemoryMetrics {
         let metrics = MemoryMetrics::default();
-        let help = "Estimated memory of requests in progress, producer state and transaction state";
+        let help = "Estimated memory of requests in progress, and of producer, transaction and group state";
         registry.register("memory_used_bytes", help, metrics.used.clone());
         let help = "Usage at which a budget refuses requests; absent if it is unlimited";
         registry.register("memory_budget_bytes", help, metrics.limit.clone());

@@ -2,7 +2,7 @@
 //! time, so a local result is valid only if the log start offset has not passed it afterwards.
 
 use kafka_protocol::ResponseError;
-use milena_archive::tier::{Located, TierError, Wanted};
+use milena_archive::tier::{Located, ReadRequest, TierError};
 use milena_protocol::Records;
 use milena_storage::FileSlice;
 
@@ -58,7 +58,7 @@ impl Partition {
                 continue;
             }
             let ReadLimits { max_bytes, whole_batch, .. } = limits;
-            let wanted = Wanted { offset: from.offset, up_to: found.end, max_bytes, whole_batch };
+            let wanted = ReadRequest { offset: from.offset, up_to: found.end, max_bytes, whole_batch };
             match watched(|| archived.locate(&manifest, wanted)).map_err(|error| self.tier_error(&error))? {
                 Located::Later => return Ok(found),
                 Located::Beyond => from.offset = local_start,

@@ -108,7 +108,8 @@ impl World {
     pub fn cluster_at(&self, version: usize) -> Cluster {
         let brokers = i32::try_from(self.nodes.len()).unwrap();
         let declared = self.store.version(version).declared.clone();
-        let restored = declared.map(|text| DeclaredRestore { id: text.clone(), text, ..DeclaredRestore::default() });
+        let restored =
+            declared.map(|text| DeclaredRestore { id: text.clone(), text, ..DeclaredRestore::default() });
         Cluster { brokers, restored, ..Cluster::default() }
     }
 

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream};
 use milena_archive::{
     bucket::{Bucket, BucketError, Location, Options},
-    catalog::{Claim, Summary, delete_copy, list_moments, read_summary},
+    catalog::{Claim, Summary, delete_copy, list_restore_points, read_summary},
 };
 
 use crate::{
@@ -98,7 +98,7 @@ pub async fn run(args: Args, out: &mut Out) -> Done {
 
 async fn list(bucket: &Bucket, out: &mut Out) -> Done {
     let url = bucket.location();
-    let times = list_moments(bucket).await.map_err(|error| Stop::because(error).about(url))?;
+    let times = list_restore_points(bucket).await.map_err(|error| Stop::because(error).about(url))?;
     if times.is_empty() {
         let folders = bucket.folders("").await.unwrap_or_default();
         let advice = match folders.first() {

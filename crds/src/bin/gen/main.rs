@@ -1,4 +1,4 @@
-//! Generates `crds/*.yaml`, the chart's copies of those files, and `docs/settings.md`. With `--check`, only
+//! Generates `crds/*.yaml`, the chart's copies of those files, and `docs/reference/configuration.md`. With `--check`, only
 //! reports outdated files.
 
 mod reference;
@@ -15,7 +15,7 @@ use milena_crds::{rules, settings};
 /// read outside it.
 fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     let crds = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = vec![(crds.join("../docs/settings.md"), settings::settings_page())];
+    let mut files = vec![(crds.join("../docs/reference/configuration.md"), settings::settings_page())];
     let mut values = Vec::new();
     for definition in rules::definitions() {
         let name = format!("{}.yaml", definition.spec.names.plural);

@@ -102,7 +102,7 @@ fn new_pods_are_those_of_the_last_release_or_of_a_new_edition() {
     let new = find(&build(&cluster, Evictable::Any, None).unwrap(), "StatefulSet", "demo");
     assert!(
         contains(last.template(), &new.data["spec"]["template"]),
-        "add this release: see docs/releasing.md"
+        "add this release: see docs/internals/releasing.md"
     );
 }
 

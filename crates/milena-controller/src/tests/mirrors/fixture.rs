@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_crds::mirror::{
-    ClientProperties, Lag, MirrorPlan, MirrorRecords, MirrorReport, MirrorSource, MirrorFindings, Patterns,
+    ClientProperties, Lag, MirrorFindings, MirrorPlan, MirrorRecords, MirrorReport, MirrorSource, Patterns,
     Phase, ReadyPartition, Serving,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};

@@ -18,7 +18,7 @@ use milena_control::{
     cluster::{ClusterImage, Topic},
 };
 use milena_crds::mirror::{
-    ClaimOutcome, ComparedPartition, MirrorPlan, MirrorReport, MirrorFindings, Phase, ReadyPartition,
+    ClaimOutcome, ComparedPartition, MirrorFindings, MirrorPlan, MirrorReport, Phase, ReadyPartition,
 };
 use uuid::Uuid;
 

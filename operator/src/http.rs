@@ -1,4 +1,4 @@
-//! /livez, /readyz and /metrics, and how the operator takes connections.
+//! Serves `/livez`, `/readyz` and `/metrics`, and accepts connections for all of the operator's HTTP servers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,50 +17,52 @@ use tokio::task::AbortHandle;
 
 use crate::metrics::Metrics;
 
-/// Most connections that are open at a time. One more closes the oldest: a probe is answered at once, however many say nothing.
+/// Maximum number of open connections. A further connection closes the oldest, so that idle clients cannot
+/// block probes.
 const MAX_CONNECTIONS: usize = 256;
-/// How long a client may take to send a request's head.
+/// Time allowed for a client to send the request headers.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const HTTP: ServerConfig = ServerConfig { head_timeout: HEAD_TIMEOUT, ..ServerConfig::DEFAULT };
 /// Media type of the OpenMetrics text format.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// What the endpoints tell.
+/// The state that the endpoints report.
 #[derive(Clone)]
 pub struct Pages {
-    /// Whether every cache has been filled once.
+    /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,
-    /// The numbers of /metrics.
+    /// The metrics served at `/metrics`.
     pub metrics: Metrics,
 }
 
-/// Takes the address and serves the pages there.
+/// Binds `address` and serves the endpoints in the background. Returns the bound address.
 ///
 /// # Errors
-/// When the address cannot be taken.
+/// Fails if the address cannot be bound.
 pub async fn serve(address: SocketAddr, pages: Pages) -> io::Result<SocketAddr> {
     listen(address, move |stream| {
         let pages = pages.clone();
         async move {
             let handle = move |request| std::future::ready(answer(&request, &pages));
             if let Err(error) = HTTP.serve(stream, handle).await {
-                tracing::debug!(%error, "an HTTP connection broke");
+                tracing::debug!(%error, "HTTP connection failed");
             }
         }
     })
     .await
 }
 
-/// How HTTP is spoken on a connection.
+/// Returns a builder for HTTP/1 server connections.
 pub fn connection() -> http1::Builder {
     HTTP.builder()
 }
 
-/// Takes the address and serves each connection from a task of its own. `[::]` stands for both families, as far as the machine has them.
+/// Binds `address` and serves each connection in its own task. `[::]` listens on IPv4 and, if available,
+/// IPv6.
 ///
 /// # Errors
-/// When the address cannot be taken.
+/// Fails if the address cannot be bound.
 pub async fn listen<F: Future<Output = ()> + Send + 'static>(
     address: SocketAddr,
     serve_connection: impl Fn(TcpStream) -> F + Clone + Send + 'static,
@@ -72,7 +74,7 @@ pub async fn listen<F: Future<Output = ()> + Send + 'static>(
         bound => bound?,
     };
     let bound = listener.local_addr()?;
-    // The port is free for IPv4 only where sockets of IPv6 serve that family alone (net.ipv6.bindv6only).
+    // The IPv4 port is only free if IPv6 sockets do not also serve IPv4 (`net.ipv6.bindv6only`).
     if is_any && let Ok(second) = bind_ipv4(bound.port()).await {
         tokio::spawn(accept(second, serve_connection.clone()));
     }
@@ -89,7 +91,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "no connection could be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -115,17 +117,17 @@ fn answer(request: &Request<Incoming>, pages: &Pages) -> Response<Full<Bytes>> {
 
 fn page(method: &Method, path: &str, pages: &Pages) -> (StatusCode, &'static str, String) {
     if method != Method::GET && method != Method::HEAD {
-        return (StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET\n".to_owned());
+        return (StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are supported\n".to_owned());
     }
     match path {
         "/livez" => (StatusCode::OK, TEXT, "ok\n".to_owned()),
         "/readyz" if *pages.synced.borrow() => (StatusCode::OK, TEXT, "ok\n".to_owned()),
-        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "the first lists are not complete\n".to_owned()),
+        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "the caches are not synced yet\n".to_owned()),
         "/metrics" => match pages.metrics.encode() {
             Ok(text) => (StatusCode::OK, OPEN_METRICS, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
         },
-        _ => (StatusCode::NOT_FOUND, TEXT, "/livez, /readyz and /metrics are here\n".to_owned()),
+        _ => (StatusCode::NOT_FOUND, TEXT, "not found; the endpoints are /livez, /readyz and /metrics\n".to_owned()),
     }
 }
 

@@ -1,4 +1,5 @@
-//! HTTP requests to workers and brokers, and the answers of Kafka Connect's REST interface.
+//! Sends HTTP requests to Connect workers and brokers, and classifies the responses of Kafka Connect's REST
+//! API.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,19 +16,20 @@ use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// Longer than the 90 s after which a worker gives up on a connector that checks its settings, and says so.
+/// Timeout of a write request. It exceeds the 90 s after which a worker reports that a config validation
+/// timed out.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
-/// Longest answer that is read.
+/// Maximum size of a response body in bytes.
 const MAX_ANSWER: usize = 16 << 20;
 
-/// Why a request has no answer that is of use.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// There is no such connector.
+    /// The connector does not exist.
     Missing(String),
-    /// The worker does not answer, or tasks are being shared out: worth trying again at once.
+    /// The worker does not respond, or a rebalance is in progress. The request can be retried immediately.
     Busy(String),
-    /// It says no, and why.
+    /// The worker rejected the request with this message.
     Refused(String),
 }
 
@@ -38,7 +40,7 @@ impl Failure {
     }
 }
 
-/// The body of a successful answer.
+/// Sends a request and returns the body of a successful response.
 pub async fn send(
     to: SocketAddr,
     method: Method,
@@ -48,29 +50,29 @@ pub async fn send(
     let patience = if method == Method::GET { READ_TIMEOUT } else { CHANGE_TIMEOUT };
     let (status, body) = match timeout(patience, exchange(to, method, path, body)).await {
         Ok(Ok(answer)) => answer,
-        Ok(Err(error)) => return Err(Failure::Busy(format!("{to} does not answer: {error}"))),
-        Err(_) => return Err(Failure::Busy(format!("{to} does not answer in time"))),
+        Ok(Err(error)) => return Err(Failure::Busy(format!("the request to {to} failed: {error}"))),
+        Err(_) => return Err(Failure::Busy(format!("the request to {to} timed out"))),
     };
     let message = || {
         let told = serde_json::from_slice::<Value>(&body).ok();
         let told = told.as_ref().and_then(|told| told.get("message")?.as_str());
-        told.map_or_else(|| format!("{to} answers with status {status}"), str::to_owned)
+        told.map_or_else(|| format!("{to} responded with status {status}"), str::to_owned)
     };
     match status {
         200..300 => Ok(body),
         404 => Err(Failure::Missing(message())),
         409 | 503 => Err(Failure::Busy(message())),
-        // The leader that it was passed on to is away.
+        // The worker forwarded the request to the Connect leader, which is down.
         500 if message().contains("trying to forward REST request") => Err(Failure::Busy(message())),
         _ => Err(Failure::Refused(message())),
     }
 }
 
-/// What a path has, as JSON.
+/// Sends a GET request and parses the response as JSON.
 pub async fn get<T: DeserializeOwned>(from: SocketAddr, path: &str) -> Result<T, Failure> {
     let body = send(from, Method::GET, path, None).await?;
     serde_json::from_slice(&body)
-        .map_err(|error| Failure::Refused(format!("the answer of {from} to {path} cannot be read: {error}")))
+        .map_err(|error| Failure::Refused(format!("cannot parse the response from {from} for {path}: {error}")))
 }
 
 async fn exchange(

@@ -1,4 +1,4 @@
-//! A replica that waits has the one that works answer for it.
+//! Relays external metrics requests from a standby replica to the leader.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,21 +19,21 @@ use crate::api::within;
 use crate::context::Context;
 use crate::liveness::{ProbeOutcome, probe};
 
-/// Longer than that replica waits for brokers, twice.
+/// Timeout of a relayed request. It exceeds the leader's two rounds of requests to brokers.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest answer that is passed on.
+/// Maximum size of a relayed response body in bytes.
 const MAX_RELAYED_BYTES: usize = 1 << 20;
 
-/// Status and body of its answer.
+/// Relays a request to the leader, and returns the status and body of the response.
 pub async fn ask_working_replica(
     context: &Context,
     credentials: &Credentials,
     uri: &Uri,
 ) -> Result<(StatusCode, Bytes), Refusal> {
     let answer = timeout(RELAY_TIMEOUT, ask(context, credentials, uri)).await;
-    let answer = answer.unwrap_or_else(|_| Err("it takes too long".into()));
+    let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
     answer.map_err(|error| {
-        Refusal::unavailable(format!("the operator's replica that works does not answer: {error}"))
+        Refusal::unavailable(format!("the operator's leader replica did not respond: {error}"))
     })
 }
 
@@ -44,9 +44,9 @@ async fn ask(
 ) -> Result<(StatusCode, Bytes), BoxError> {
     let secret = within(secrets(context).get(&object_name(context))).await?;
     let address: SocketAddr =
-        secret.annotations().get(WORKING_REPLICA).ok_or("there is none yet")?.parse()?;
+        secret.annotations().get(WORKING_REPLICA).ok_or("no leader has published its address yet")?.parse()?;
     let ProbeOutcome::Listens(stream) = probe(address).await else {
-        return Err(format!("{address} cannot be reached").into());
+        return Err(format!("cannot connect to {address}").into());
     };
     let host = host_name(context);
     let request = Request::get(uri.clone()).header(HOST, &host).body(Full::<Bytes>::default())?;

@@ -1,6 +1,6 @@
-//! What the chart carries along is what the repository says, and what Helm makes of its values.
+//! Checks that the Helm chart matches the repository, and that its values render as expected.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test ends where something is missing")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -55,7 +55,8 @@ fn the_chart_has_the_version_of_the_workspace() {
     }
 }
 
-/// The Helm beside the API server of other tests, or else that of the PATH; without such a folder these are left out, but not in CI.
+/// The helm binary in `KUBEBUILDER_ASSETS`, or else in `PATH`. If the variable is unset, tests are skipped,
+/// or fail in CI.
 struct Helm(PathBuf);
 
 impl Helm {
@@ -72,7 +73,7 @@ impl Helm {
         Some(Self(if beside.exists() { beside } else { "helm".into() }))
     }
 
-    /// The objects of the release `kafka`, or why there are none.
+    /// Renders the release `kafka`, and returns its objects or Helm's error message.
     fn template(&self, arguments: &[&str]) -> Result<Vec<Value>, String> {
         let mut helm = Command::new(&self.0);
         helm.args(["template", "kafka"]).arg(root().join("charts/milena"));
@@ -142,7 +143,7 @@ fn digests_and_pull_secrets_reach_the_operator_and_the_brokers() {
 fn pods_name_no_user_unless_they_are_told_to() {
     let Some(helm) = Helm::find() else { return };
     let mut security = json!({ "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } });
-    // Without that value, as after `helm upgrade --reuse-values`.
+    // The value is absent after `helm upgrade --reuse-values`.
     let deployment = helm.object("Deployment", "operator.podSecurityContext=null").unwrap();
     assert_eq!(deployment["spec"]["template"]["spec"]["securityContext"], security);
     let test = helm.object("Pod", "operator.podSecurityContext.runAsUser=1000").unwrap();
@@ -172,7 +173,7 @@ fn there_is_a_flow_schema_where_the_installer_can_make_one() {
 #[test]
 fn external_metrics_are_served_only_where_they_are_asked_for() {
     let Some(helm) = Helm::find() else { return };
-    // Without that value, as after `helm upgrade --reuse-values`.
+    // The value is absent after `helm upgrade --reuse-values`.
     for values in ["externalMetrics.enabled=false", "externalMetrics=null"] {
         let rendered = json!(helm.template(&["--set", values]).unwrap()).to_string();
         assert!(!rendered.contains("-scaling") && !rendered.contains("EXTERNAL_METRICS"), "{values}");

@@ -1,11 +1,13 @@
-//! A backup of a namespace, and its restore as Velero does it (`pkg/restore` of its source) or as manifests from Git do.
+//! Backs up a namespace, and restores it like Velero (`pkg/restore` in its source) or like manifests applied
+//! from Git.
 
 use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, core::GroupVersionKind};
 use serde_json::{Value, json};
 
-/// Kinds by API version, in Velero's order: those that it puts first, then all others by their resources' names.
+/// API version, kind and plural name, in Velero's restore order: its priority kinds first, then the rest by
+/// plural name.
 const KINDS: [(&str, &str, &str); 17] = [
     ("v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
     ("rbac.authorization.k8s.io/v1", "Role", "roles"),
@@ -26,18 +28,18 @@ const KINDS: [(&str, &str, &str); 17] = [
     ("apps/v1", "StatefulSet", "statefulsets"),
 ];
 
-/// What brings objects back.
+/// The tool that restores the objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tool {
-    /// It drops owners, adds its labels, and puts the managers of fields back.
+    /// Drops owner references, adds its own labels, and restores the managed fields.
     Velero,
-    /// `kubectl get -o yaml` without owners: the tool that applies it manages every field.
+    /// Applies the output of `kubectl get -o yaml` without owner references, and so manages every field.
     Git,
-    /// The same with the owners, which are gone.
+    /// Like `Git`, but keeps the references to owners that no longer exist.
     GitWithOwners,
 }
 
-/// One of the kinds above.
+/// Returns the resource of a kind in [`KINDS`].
 pub fn resource(kind: &str) -> ApiResource {
     let (api_version, _, plural) = KINDS.into_iter().find(|one| one.1 == kind).unwrap();
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
@@ -48,7 +50,7 @@ pub fn api(client: &Client, namespace: &str, kind: &str) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }
 
-/// Every object of a namespace, in the order of a restore.
+/// Returns every object of a namespace, in restore order.
 pub async fn take(client: &Client, namespace: &str) -> Vec<Value> {
     let mut all = Vec::new();
     for (api_version, kind, _) in KINDS {
@@ -61,7 +63,7 @@ pub async fn take(client: &Client, namespace: &str) -> Vec<Value> {
     all
 }
 
-/// Makes the objects in a namespace. One that is there already stays as it is.
+/// Creates the objects in a namespace. Existing objects are left unchanged.
 pub async fn restore(client: &Client, namespace: &str, objects: &[Value], tool: Tool) {
     for object in objects {
         let api = api(client, namespace, object["kind"].as_str().unwrap());

@@ -1,5 +1,5 @@
-//! KafkaConnects and KafkaConnectors, with the rights that the chart gives. No pod runs here: real workers are in
-//! `tests/cluster/test_i_connect.py`.
+//! Tests KafkaConnects and KafkaConnectors with the chart's RBAC roles. No pods run here;
+//! `tests/cluster/test_i_connect.py` tests real workers.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -17,9 +17,9 @@ fn api(client: &Client, kind: &str) -> Api<DynamicObject> {
     Api::default_namespaced_with(client.clone(), &resource)
 }
 
-/// The message, once the object says `reason` of its newest spec.
+/// Waits until the `Ready` condition has `reason` for the current generation, and returns its message.
 async fn told(client: &Client, kind: &str, name: &str, reason: &str) -> String {
-    until(&format!("the {kind} {name} says {reason}"), async || {
+    until(&format!("the {kind} {name} has the reason {reason}"), async || {
         let object = api(client, kind).get(name).await.unwrap();
         let ready = object.data.pointer("/status/conditions/0")?;
         let is_so =
@@ -67,7 +67,7 @@ pub async fn workers_get_a_login_and_connectors_their_secrets(client: &Client) {
     assert_eq!(user.owner_references()[0].kind, "KafkaConnect");
     Api::<NetworkPolicy>::default_namespaced(client.clone()).get("work-connect").await.unwrap();
 
-    // A connector's Secret reaches workers that run, and the authority's key never does.
+    // A connector's Secret reaches the workers without a restart. The CA's private key never reaches them.
     let before = sets.get("work-connect").await.unwrap();
     put_secret(client, "database", json!({ "password": "open sesame\n" })).await;
     let config =
@@ -78,7 +78,7 @@ pub async fn workers_get_a_login_and_connectors_their_secrets(client: &Client) {
     assert_eq!((password.as_str(), gathered("piped-ca_ca.key").await), ("open sesame", None));
     assert_eq!(sets.get("work-connect").await.unwrap().metadata.generation, before.metadata.generation);
 
-    // Their own password is read at their start.
+    // Workers read their own password at startup, so changing it restarts them.
     put_secret(client, "work-connect", json!({ "password": "another" })).await;
     until("workers restart", async || {
         (sets.get("work-connect").await.unwrap().spec?.template != before.spec.clone()?.template)

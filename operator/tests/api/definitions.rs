@@ -1,5 +1,5 @@
-//! The end of the definitions, and their return, against a real API server. It has no garbage collector: what would go is seen by
-//! the owners of what is there.
+//! Tests deleting and reinstalling the CRDs against a real API server. No garbage collector runs, so the
+//! tests check owner references to see what would be deleted.
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -35,20 +35,20 @@ impl World {
             + DeserializeOwned
             + std::fmt::Debug,
     {
-        until(&format!("{} {name} is there", K::kind(&())), async || {
+        until(&format!("{} {name} exists", K::kind(&())), async || {
             self.api::<K>().get_opt(name).await.unwrap()
         })
         .await
     }
 
-    /// How many objects are kept for the day when their definitions are gone.
+    /// Returns the number of resources in the backup Secrets.
     async fn copies(&self) -> usize {
         let label = ListParams::default().labels(&format!("{}=copies", names::COMPONENT));
         let found = self.api::<Secret>().list(&label).await.unwrap();
         found.iter().flat_map(|secret| &secret.data).map(std::collections::BTreeMap::len).sum()
     }
 
-    /// Whether an object goes neither with the KafkaCluster alone nor with an earlier one.
+    /// Returns whether an object is owned by exactly `main` and the first backup Secret.
     fn is_tied(object: &impl Resource, main: &impl Resource) -> bool {
         let owners = object.owner_references();
         owners.len() == 2 && Some(&owners[0].uid) == main.uid().as_ref() && owners[1].name == "demo-copies"
@@ -81,7 +81,8 @@ impl World {
         self.api::<KafkaTopic>().patch("sample", &kube::api::PatchParams::default(), &patch).await.unwrap();
     }
 
-    /// Every object is there again as it was, and what the brokers run with is its own.
+    /// Asserts that all resources are restored unchanged, and that they own the existing StatefulSet and
+    /// Secret.
     async fn all_is_back(&self, before: &StatefulSet, password: &str) {
         let cluster: KafkaCluster = self.found("demo").await;
         assert_eq!(cluster.spec.brokers, 2);
@@ -89,13 +90,13 @@ impl World {
         assert_eq!(topic.topic_id().unwrap().to_string(), ID);
         assert_eq!((topic.spec.partitions, topic.spec.config["retention.ms"].as_str()), (3, "5"));
         let user: KafkaUser = self.found("alice").await;
-        until("the StatefulSet is the new KafkaCluster's", async || {
+        until("the new KafkaCluster owns the StatefulSet", async || {
             let set: StatefulSet = self.api().get("demo").await.unwrap();
-            assert_eq!(set.uid(), before.uid(), "it was never away");
+            assert_eq!(set.uid(), before.uid(), "the StatefulSet must not be re-created");
             World::is_tied(&set, &cluster).then_some(())
         })
         .await;
-        until("the password is the new KafkaUser's", async || {
+        until("the new KafkaUser owns the Secret", async || {
             let secret: Secret = self.api().get("alice").await.unwrap();
             assert_eq!(text(&secret, "password").as_deref(), Some(password));
             World::is_tied(&secret, &user).then_some(())
@@ -118,17 +119,17 @@ async fn objects_outlive_their_definitions() {
     })
     .await;
     let password = text(&secret, "password").unwrap();
-    until("every object is kept", async || (world.copies().await == 4).then_some(())).await;
+    until("every resource is backed up", async || (world.copies().await == 4).then_some(())).await;
     let cluster: KafkaCluster = world.found("demo").await;
-    let set: StatefulSet = until("the StatefulSet outlives the KafkaCluster", async || {
+    let set: StatefulSet = until("the backup Secret also owns the StatefulSet", async || {
         let set: Option<StatefulSet> = world.api().get_opt("demo").await.unwrap();
         set.filter(|set| World::is_tied(set, &cluster))
     })
     .await;
 
-    // One that somebody deletes is not kept.
+    // A resource that a user deletes is removed from the backup.
     world.api::<KafkaTopic>().delete("brief", &DeleteParams::default()).await.unwrap();
-    until("the copy follows", async || (world.copies().await == 3).then_some(())).await;
+    until("the topic is removed from the backup", async || (world.copies().await == 3).then_some(())).await;
 
     world.delete_definitions().await;
     assert_eq!(world.copies().await, 3);
@@ -136,14 +137,14 @@ async fn objects_outlive_their_definitions() {
     world.all_is_back(&set, &password).await;
     assert!(world.api::<KafkaTopic>().get_opt("brief").await.unwrap().is_none());
 
-    // The operator is another one by then.
+    // A different operator process restores the resources.
     world.delete_definitions().await;
     drop(first);
     let _second = Operator::start(&kubeconfig, "two");
     world.plane.install().await;
     world.all_is_back(&set, &password).await;
 
-    // A KafkaCluster that somebody deletes takes everything along.
+    // Deleting the KafkaCluster deletes the whole backup.
     world.api::<KafkaCluster>().delete("demo", &DeleteParams::default()).await.unwrap();
-    until("nothing is kept", async || (world.copies().await == 0).then_some(())).await;
+    until("the backup is deleted", async || (world.copies().await == 0).then_some(())).await;
 }

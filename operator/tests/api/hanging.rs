@@ -1,4 +1,5 @@
-//! An admission webhook on all resources that never answers, with `failurePolicy: Ignore`: every write takes its `timeoutSeconds`.
+//! Tests with an admission webhook on all resources that never responds. It has `failurePolicy: Ignore`, so
+//! every write takes `timeoutSeconds`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -53,7 +54,7 @@ impl Webhook {
         Self { client: client.clone(), url, authority: ByteString(authority.certificates().into()) }
     }
 
-    /// Returns once writes take so long; with 0 once they are quick.
+    /// Makes every write take `seconds`, and waits until that is in effect. 0 disables the delay.
     async fn hang_for(&self, seconds: u64) {
         let rule =
             json!({ "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"] });
@@ -71,7 +72,7 @@ impl Webhook {
         let maps: Api<ConfigMap> = Api::default_namespaced(self.client.clone());
         let map =
             Patch::Apply(json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "tried" } }));
-        until("writes take as long as they should", async || {
+        until("the webhook delay is in effect", async || {
             let began = Instant::now();
             maps.patch("tried", &PatchParams::apply("test").dry_run(), &map).await.ok()?;
             let took = began.elapsed().as_secs();
@@ -90,10 +91,10 @@ async fn an_operator_begins_to_work_while_every_write_takes_longer_than_its_leas
     Webhook::start(&plane.client).await.hang_for(3).await;
     let _operator = Operator::start(&plane.kubeconfig(), "one");
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
-    until("the cluster is being made", async || accounts.get_opt("demo-broker").await.unwrap()).await;
+    until("the brokers' ServiceAccount exists", async || accounts.get_opt("demo-broker").await.unwrap()).await;
 }
 
-/// A broker as the operator starts it, with an address of its own.
+/// A broker process with its own loopback address, configured as in a pod.
 struct Broker {
     process: Child,
     _directory: TempDir,
@@ -116,7 +117,7 @@ impl Broker {
             .env("MILENA_POD_NAME", format!("demo-{id}"))
             .stdout(Stdio::null())
             .spawn()
-            .expect("no broker beside the operator: cargo build -p milena-broker");
+            .expect("milena-broker is not built: run cargo build -p milena-broker");
         Self { process, _directory: directory }
     }
 
@@ -143,7 +144,8 @@ impl Cluster {
         all.flat_map(|one| one.spec.partitions).map(|(key, state)| (key, state.parse().unwrap())).collect()
     }
 
-    /// The states, once there are so many and all replicas are in sync.
+    /// Waits until there are this many partitions and all their replicas are in sync, and returns their
+    /// states.
     async fn whole(&self, partitions: usize) -> BTreeMap<String, PartitionState> {
         until("all replicas are in sync", async || {
             let states = self.states().await;
@@ -169,13 +171,14 @@ impl Cluster {
         futures::future::join_all((0..3).map(renews)).await;
     }
 
-    /// Sends a signal to a leader. Answers which, and how long it takes until it leads nothing.
+    /// Sends a signal to a partition leader. Returns that broker's index and the time until it leads no
+    /// partition.
     async fn fail_over(&self, brokers: &[Broker], signal: &str) -> (usize, Duration) {
         let leader = self.states().await.values().find_map(|state| state.leader).unwrap();
         let index = usize::try_from(leader).unwrap();
         brokers[index].signal(signal);
         let began = Instant::now();
-        until("others lead", async || {
+        until("other brokers lead all partitions", async || {
             self.states()
                 .await
                 .values()
@@ -188,7 +191,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes, and a machine that starves a broker for 3 s has it lose what it leads"]
+#[ignore = "takes minutes, and fails if an overloaded machine stalls a broker for 3 s"]
 async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_they_fail() {
     let Some(assets) = control_plane::assets() else { return };
     let plane = ControlPlane::start(&assets).await;
@@ -209,7 +212,7 @@ async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_
         assert_eq!(cluster.lease("milena").await.holder_identity.as_ref(), Some(&holder), "{seconds} s");
     }
 
-    // The other replica takes over meanwhile, and works.
+    // The standby replica takes over while the webhook hangs, and creates partitions.
     operators.remove(&holder);
     apply(&plane.client, "KafkaTopic", "meanwhile", topic).await;
     let states = cluster.whole(12).await;
@@ -219,7 +222,7 @@ async fn brokers_keep_their_partitions_while_a_webhook_hangs_and_lose_them_when_
         webhook.hang_for(seconds).await;
         cluster.await_renewals().await;
         let (frozen, took) = cluster.fail_over(&brokers, "-STOP").await;
-        println!("writes take {seconds} s: a silent leader is replaced after {took:?}");
+        println!("writes take {seconds} s: a frozen leader is replaced after {took:?}");
         brokers[frozen].signal("-CONT");
         cluster.whole(12).await;
     }

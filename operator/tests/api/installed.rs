@@ -1,4 +1,5 @@
-//! An operator with the rights that the chart gives it, beside Kubernetes' garbage collector and its controller of StatefulSets.
+//! Test helpers: the chart's RBAC roles for the operator, and Kubernetes' garbage collector and StatefulSet
+//! controller.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -16,19 +17,20 @@ use tempfile::NamedTempFile;
 
 use crate::operator::until;
 
-/// kube-controller-manager. It runs until it is dropped.
+/// A kube-controller-manager process, which is killed on drop.
 pub struct Controllers {
     process: Child,
     _kubeconfig: NamedTempFile,
 }
 
-/// Whether the programs lie beside the API server that this takes; without them a test is left out, but not in CI.
+/// Returns whether `assets` has kube-controller-manager and helm. If not, the test is skipped, or fails in
+/// CI.
 pub fn has_programs(assets: &Path) -> bool {
     let has = ["kube-controller-manager", "helm"].iter().all(|program| assets.join(program).exists());
     if !has {
-        let why = "KUBEBUILDER_ASSETS names no folder with kube-controller-manager and helm";
+        let why = "set KUBEBUILDER_ASSETS to a directory that contains kube-controller-manager and helm";
         assert!(std::env::var_os("CI").is_none(), "{why}");
-        // Past the capture of tests' output.
+        // Unlike `eprintln!`, this bypasses the test runner's output capture.
         let test = std::thread::current();
         let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
     }
@@ -36,9 +38,10 @@ pub fn has_programs(assets: &Path) -> bool {
 }
 
 impl Controllers {
-    /// After the definitions are installed: the garbage collector looks for new kinds twice a minute only.
+    /// Starts the controllers. Install the CRDs first, because the garbage collector only discovers new kinds
+    /// every 30 seconds.
     pub async fn start(assets: &Path, plane: &ControlPlane) -> Self {
-        // The program ends where it has to wait for this for more than ten seconds.
+        // kube-controller-manager exits if the API server is not healthy within 10 seconds.
         until("the API server is healthy", async || {
             plane.client.request_text(hyper::Request::get("/healthz").body(Vec::new()).unwrap()).await.ok()
         })
@@ -63,7 +66,8 @@ impl Drop for Controllers {
     }
 }
 
-/// Installs the chart's account and roles in the namespace `default`, and answers with a kubeconfig of that account.
+/// Installs the chart's ServiceAccount and RBAC roles in the namespace `default`, and returns a kubeconfig
+/// for that account.
 pub async fn install_rights(assets: &Path, plane: &ControlPlane) -> String {
     let rendered = Command::new(assets.join("helm"))
         .args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")])

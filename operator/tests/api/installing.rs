@@ -1,5 +1,5 @@
-//! The chart, installed by Helm into a real API server. That runs no pods: the test starts the operator as its Deployment says, with
-//! the rights of its ServiceAccount.
+//! Installs the chart with Helm into a real API server. No pods run, so the test starts the operator itself,
+//! with the environment of its Deployment and the permissions of its ServiceAccount.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -35,7 +35,7 @@ fn file_with(text: &str) -> NamedTempFile {
 }
 
 impl World {
-    /// Each release is in a namespace of its name.
+    /// Runs a Helm command and returns its output. Each release has a namespace of the same name.
     fn helm(&self, command: &str, release: &str, more: &[&str]) -> String {
         let kubeconfig = file_with(&self.plane.kubeconfig());
         let mut helm = Command::new(&self.helm);
@@ -59,7 +59,7 @@ impl World {
             .token
     }
 
-    /// The kubeconfig and the variables of a release's operator.
+    /// Returns the kubeconfig and environment variables of a release's operator.
     async fn pod_of(&self, release: &str) -> (String, Vec<(String, String)>) {
         let deployments: Api<Deployment> = Api::namespaced(self.plane.client.clone(), release);
         let deployment = deployments.get(&format!("{release}-milena")).await.unwrap();
@@ -81,7 +81,7 @@ impl World {
         Operator::start_with(&kubeconfig, release, &variables)
     }
 
-    /// What the pod of `helm test` does: whether it succeeds, and what it says.
+    /// Runs the check of `helm test`. Returns whether it succeeded, and its output.
     async fn check(&self, release: &str) -> (bool, String) {
         let (kubeconfig, variables) = self.pod_of(release).await;
         let kubeconfig = file_with(&kubeconfig);
@@ -91,7 +91,7 @@ impl World {
         (done.status.success(), String::from_utf8([done.stdout, done.stderr].concat()).unwrap())
     }
 
-    /// Renewals of the operator and of brokers have the chart's priority level.
+    /// Asserts that Lease requests of the operator and brokers match the chart's FlowSchema.
     async fn leases_have_their_priority(&self, release: &str) {
         let schemas: Api<FlowSchema> = Api::all(self.plane.client.clone());
         let uid = schemas.get(&format!("{release}-{release}-milena")).await.unwrap().uid().unwrap();
@@ -105,7 +105,7 @@ impl World {
             answer.headers()["x-kubernetes-pf-flowschema-uid"].to_str().unwrap().to_owned()
         };
         let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/demo-0";
-        until("the FlowSchema counts", async || {
+        until("the FlowSchema is in effect", async || {
             (schema_of("default", "demo-broker", lease).await == uid).then_some(())
         })
         .await;
@@ -113,7 +113,8 @@ impl World {
         assert_ne!(schema_of("default", "demo-broker", "/api/v1/namespaces/default/pods").await, uid);
     }
 
-    /// Argo CD takes what has the label of an application and no owner for its own, and prunes it unless it says otherwise.
+    /// Asserts that pruning is disabled. Argo CD would otherwise prune objects that have the instance label
+    /// and no owner.
     async fn nothing_would_be_pruned(&self) {
         let tracked = ListParams::default().labels(&format!("{}=demo", names::APP_INSTANCE));
         let kinds = [
@@ -130,7 +131,8 @@ impl World {
             let api: Api<DynamicObject> = Api::all_with(self.plane.client.clone(), &resource);
             for object in api.list(&tracked).await.unwrap() {
                 let options = object.annotations().get("argocd.argoproj.io/sync-options");
-                // Secrets that last as long as the volumes have no owner, and none has one after a restore.
+                // Secrets that live as long as the volumes have no owner, and after a restore no object has
+                // an owner.
                 let stays = options.is_some_and(|all| all == "Prune=false");
                 assert!(stays, "{kind} {}", object.name_any());
             }
@@ -145,7 +147,7 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
     let world = World { plane: ControlPlane::start(&assets).await, helm };
     let client = world.plane.client.clone();
     world.helm("install", "first", &[CHART, "--create-namespace", "--set=crds.install=false"]);
-    until("the check misses the definitions", async || {
+    until("the check reports missing CRDs", async || {
         let (passes, says) = world.check("first").await;
         (!passes && says.contains("is not installed")).then_some(())
     })
@@ -156,7 +158,7 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true, "authentication": { "type": "serviceaccount" } }]);
     apply(&client, "KafkaCluster", "demo", json!({ "storage": { "size": "1Gi" }, "listeners": listeners }))
         .await;
-    until("the cluster is made", async || {
+    until("the cluster's objects exist", async || {
         Api::<ClusterRoleBinding>::all(client.clone()).get_opt("milena:default:demo").await.unwrap()?;
         Api::<Secret>::default_namespaced(client.clone()).get_opt("demo-copies").await.unwrap()?;
         Api::<k8s_openapi::api::apps::v1::StatefulSet>::default_namespaced(client.clone())
@@ -172,11 +174,11 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
         world.pod_of(release).await.1.iter().any(|(name, _)| name == "MILENA_ADOPT_DEFINITIONS")
     };
     world.helm("install", "second", &[CHART, "--create-namespace"]);
-    assert!(!adopts("second").await, "they are the first's");
+    assert!(!adopts("second").await, "the CRDs belong to the first release");
     drop(first);
     world.helm("uninstall", "first", &[]);
     world.helm("uninstall", "second", &[]);
-    // As an earlier version left them.
+    // Simulate CRDs that an earlier version left behind.
     let definitions: Api<CustomResourceDefinition> = Api::all(client.clone());
     let older = Patch::Merge(json!({ "spec": { "names": { "shortNames": null } } }));
     definitions.patch(TOPICS, &PatchParams::default(), &older).await.unwrap();
@@ -186,7 +188,7 @@ async fn another_release_takes_over_what_an_uninstall_leaves() {
 
     world.helm("install", "third", &[CHART, "--create-namespace"]);
     let _third = world.start_operator("third").await;
-    until("the definitions are the new release's", async || {
+    until("the new release owns the CRDs", async || {
         let all = definitions.list(&ListParams::default()).await.unwrap();
         all.iter().all(|one| one.annotations()["meta.helm.sh/release-name"] == "third").then_some(())
     })

@@ -1,4 +1,5 @@
-//! The operator against a real API server: what it makes of listeners and users, and how it gets on with fewer rights.
+//! Tests the operator against a real API server. This file covers listeners, and runs the scenarios that
+//! share its API server.
 #![allow(clippy::expect_used, clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
 
 mod backup;
@@ -33,7 +34,7 @@ use serde_json::{Value, json};
 
 use operator::{Operator, text, until};
 
-/// One API server for all of it: it takes longer to start than everything else here.
+/// Runs all scenarios against one API server, because starting it takes longer than the scenarios do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listeners_and_users() {
     let Some(assets) = control_plane::assets() else { return };
@@ -58,7 +59,7 @@ async fn listeners_and_users() {
     schemas::each_says_what_stands_in_its_way(&plane.client).await;
 }
 
-/// Seconds since 1970.
+/// Returns the Unix time in seconds.
 fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap()
 }
@@ -67,7 +68,7 @@ struct World<'a> {
     plane: &'a ControlPlane,
 }
 
-/// The status of a condition with its reason and message, or nothing.
+/// Returns the reason and message of a condition, if it is present.
 fn condition(cluster: &KafkaCluster, type_: &str) -> Option<(String, String)> {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let found = conditions.into_iter().find(|condition| condition.type_ == type_)?;
@@ -93,9 +94,9 @@ impl World<'_> {
         .await;
     }
 
-    /// The listener as brokers are to serve it, once it is so.
+    /// Waits until the published config of a listener matches the predicate, and returns it.
     async fn served(&self, name: &str, is_so: impl Fn(&ServedListener) -> bool) -> ServedListener {
-        until(&format!("the listener {name} is served as it should be"), async || {
+        until(&format!("the listener {name} has the expected config"), async || {
             let secret = self.secrets().get_opt("demo-listeners").await.unwrap()?;
             let all: ServedListeners = serde_json::from_str(&text(&secret, LISTENERS_KEY)?).unwrap();
             all.listeners.into_iter().find(|one| one.name == name && is_so(one))
@@ -104,7 +105,7 @@ impl World<'_> {
     }
 
     async fn trouble(&self, reason: &str) -> String {
-        until(&format!("the KafkaCluster says {reason}"), async || {
+        until(&format!("the Listeners condition has the reason {reason}"), async || {
             let (found, message) = condition(&self.clusters().get("demo").await.unwrap(), "Listeners")?;
             (found == reason).then_some(message)
         })
@@ -122,7 +123,7 @@ impl World<'_> {
         let given = validate_server_certificate(&pods.certificate, &pods.key, now()).unwrap();
         assert!(given.names.iter().any(|name| name == "demo-bootstrap.default.svc"), "{:?}", given.names);
         let maps: Api<ConfigMap> = Api::default_namespaced(self.plane.client.clone());
-        let trusted = until("clients find the authority's certificate", async || {
+        let trusted = until("the CA certificate is published", async || {
             maps.get_opt("demo-ca").await.unwrap()?.data?.remove("ca.crt")
         })
         .await;
@@ -132,7 +133,7 @@ impl World<'_> {
         assert!(authority.has_signed(&given) && authority.certificates() == trusted);
         assert_eq!(pods.client_authorities.as_deref(), Some(trusted.as_str()));
 
-        // The certificate of the user's comes, changes, and is broken.
+        // The user-provided certificate is created, replaced, and finally made invalid.
         assert!(self.trouble("CertificateRefused").await.contains("no Secret mine"));
         let company = Authority::generate("company", now()).unwrap();
         let one = company.sign_server(&["kafka.example".to_owned()], now()).unwrap();
@@ -141,7 +142,7 @@ impl World<'_> {
             self.put("mine", &shown.certificate, &shown.key).await;
             self.served("mine", |served| served.tls.as_ref().unwrap().certificate == shown.certificate).await;
         }
-        until("the first trouble is no longer told", async || {
+        until("the Listeners condition is removed", async || {
             condition(&self.clusters().get("demo").await.unwrap(), "Listeners").is_none().then_some(())
         })
         .await;
@@ -153,10 +154,10 @@ impl World<'_> {
         );
         let still = self.served("mine", |_| true).await.tls.unwrap();
         assert_eq!((still.certificate, still.key), (two.certificate, two.key));
-        // What is edited by hand is put back.
+        // A deleted listeners Secret is re-created.
         self.secrets().delete("demo-listeners", &kube::api::DeleteParams::default()).await.unwrap();
         let again = self.served("pods", |_| true).await.tls.unwrap();
-        assert_ne!(again.key, pods.key, "the key was in no other place");
+        assert_ne!(again.key, pods.key, "only the deleted Secret had the private key");
     }
 
     async fn put(&self, name: &str, certificate: &str, key: &str) {
@@ -167,7 +168,7 @@ impl World<'_> {
         self.secrets().patch(name, &PatchParams::apply("test").force(), &Patch::Apply(secret)).await.unwrap();
     }
 
-    /// There is no cloud here: the test gives the Service its address as one would.
+    /// No cloud controller runs, so the test assigns the Service's address itself.
     async fn a_load_balancer_gives_addresses(&self) {
         self.listen(json!([
             { "name": "external", "port": 9094, "type": "loadbalancer", "tls": true },
@@ -189,34 +190,34 @@ impl World<'_> {
                 .names
                 .contains(&"lb.example".to_owned())
         );
-        until("clients are told where to begin", async || {
+        until("the status has the bootstrap address", async || {
             let listeners = self.clusters().get("demo").await.unwrap().status?.listeners;
             listeners.iter().any(|one| one.bootstrap_servers == "lb.example:9094").then_some(())
         })
         .await;
     }
 
-    /// What is in no namespace does not go by itself.
+    /// The ClusterRoleBinding is not garbage collected, so the operator must delete it.
     async fn tokens_are_reviewed_while_clients_are_service_accounts(&self) {
         let bindings: Api<ClusterRoleBinding> = Api::all(self.plane.client.clone());
         let bound = async || bindings.get_opt("milena:default:demo").await.unwrap();
         let listeners = |way: &str| json!([{ "name": "pods", "port": 9093, "tls": true, "authentication": { "type": way } }]);
         self.listen(listeners("serviceaccount")).await;
-        let binding = until("brokers may have tokens reviewed", async || bound().await).await;
+        let binding = until("brokers may create TokenReviews", async || bound().await).await;
         let subject = &binding.subjects.unwrap()[0];
         assert_eq!(
             (binding.role_ref.name.as_str(), subject.name.as_str()),
             ("system:auth-delegator", "demo-broker")
         );
         self.listen(listeners("scram-sha-512")).await;
-        until("they may not any more", async || bound().await.is_none().then_some(())).await;
+        until("the ClusterRoleBinding is deleted", async || bound().await.is_none().then_some(())).await;
     }
 
     async fn without_listeners_all_is_as_before(&self) {
         let remove = json!({ "spec": { "listeners": null } });
         self.clusters().patch("demo", &PatchParams::default(), &Patch::Merge(remove)).await.unwrap();
         let services: Api<Service> = Api::default_namespaced(self.plane.client.clone());
-        until("nothing is left of listeners", async || {
+        until("the listeners are removed", async || {
             let document = self.secrets().get_opt("demo-listeners").await.unwrap();
             let names: Vec<String> =
                 services.list(&Default::default()).await.unwrap().iter().map(|one| one.name_any()).collect();
@@ -228,7 +229,7 @@ impl World<'_> {
         .await;
         assert!(
             self.secrets().get_opt("demo-ca").await.unwrap().is_some(),
-            "clients trust it, should listeners come back"
+            "the CA is kept, because clients still trust it"
         );
     }
 }

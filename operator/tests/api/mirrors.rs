@@ -1,5 +1,5 @@
-//! KafkaMirrors, with the rights that the chart gives. The broker is its Lease here and reports nothing, so the only cut that can
-//! be made is one without the source.
+//! Tests KafkaMirrors with the chart's RBAC roles. The broker is only a Lease and sends no reports, so only a
+//! cutover without the source is possible.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -22,7 +22,7 @@ const SOURCE_ID: &str = "11111111-2222-3333-4444-555555555555";
 
 struct World {
     client: Client,
-    /// What the broker's Lease says that it understands.
+    /// The internal protocol version in the broker's Lease.
     version: u32,
 }
 
@@ -37,7 +37,7 @@ async fn a_mirror_is_planned_followed_and_cut() {
     let first = Operator::start(&kubeconfig, "one");
     apply(&world.client, "KafkaCluster", "demo", json!({ "brokers": 1, "storage": { "size": "1Gi" } })).await;
     let set =
-        until("brokers are made", async || world.api::<StatefulSet>().get_opt("demo").await.unwrap()).await;
+        until("the StatefulSet exists", async || world.api::<StatefulSet>().get_opt("demo").await.unwrap()).await;
     world.what_cannot_begin_says_why().await;
     world.secrets_reach_brokers_as_they_change().await;
     world.topics_follow_and_outlast_their_mirror().await;
@@ -51,19 +51,19 @@ async fn a_mirror_is_planned_followed_and_cut() {
     world.the_cut_is_made_and_told().await;
     assert_eq!(world.api::<StatefulSet>().get("demo").await.unwrap().spec, set.spec, "no broker restarts");
 
-    // Without the definition all else goes on.
+    // Without the KafkaMirror CRD, the rest of the operator keeps working.
     drop(second);
     definitions.delete("kafkamirrors.milena.dev", &DeleteParams::default()).await.unwrap();
-    until("it is gone", async || {
+    until("the CRD is deleted", async || {
         definitions.get_opt("kafkamirrors.milena.dev").await.unwrap().is_none().then_some(())
     })
     .await;
     let _third = Operator::start(&kubeconfig, "three");
     apply(&world.client, "KafkaUser", "alice", json!({ "cluster": "demo" })).await;
-    until("users are looked after", async || world.api::<KafkaUser>().get("alice").await.unwrap().status)
+    until("users are reconciled", async || world.api::<KafkaUser>().get("alice").await.unwrap().status)
         .await;
     assert_eq!(world.records().await["old"].plan.phase, Phase::Here);
-    // An API server takes longer to start than this takes.
+    // Reuse this API server, because starting another takes longer than the Connect tests do.
     crate::connect::workers_get_a_login_and_connectors_their_secrets(&world.client).await;
 }
 
@@ -72,7 +72,7 @@ impl World {
         Api::default_namespaced(self.client.clone())
     }
 
-    /// Waits while the broker renews its Lease.
+    /// Polls until the closure returns a value, and renews the broker's Lease in the meantime.
     async fn until<T>(&self, what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
         let annotations = json!({
             names::LOG_GENERATION: "0000000a-0",
@@ -112,9 +112,9 @@ impl World {
             .unwrap();
     }
 
-    /// The message of the condition Ready, once it has that reason for the newest spec.
+    /// Waits until the `Ready` condition has `reason` for the current generation, and returns its message.
     async fn ready(&self, name: &str, reason: &str) -> String {
-        self.until(&format!("{name} says {reason}"), async || {
+        self.until(&format!("{name} has the reason {reason}"), async || {
             let mirror = self.api::<KafkaMirror>().get(name).await.unwrap();
             let ready = mirror.status?.conditions.into_iter().next()?;
             (ready.reason == reason && ready.observed_generation == mirror.metadata.generation)
@@ -137,13 +137,13 @@ impl World {
 
     async fn states(&self) -> Option<Vec<String>> {
         let spec = self.api::<KafkaPartitions>().get_opt("demo-0").await.unwrap()?.spec;
-        assert!(spec.held.is_empty(), "the source's id is no earlier topic's");
+        assert!(spec.held.is_empty(), "the source's topic id must not be treated as a restored topic");
         Some(spec.partitions.into_values().collect())
     }
 
     async fn is_told(&self, kind: &str, reason: &str) {
         let about = ListParams::default().fields(&format!("involvedObject.kind={kind},reason={reason}"));
-        self.until(&format!("an Event says {reason}"), async || {
+        self.until(&format!("an Event has the reason {reason}"), async || {
             self.api::<Event>().list(&about).await.unwrap().items.pop()
         })
         .await;
@@ -189,7 +189,7 @@ impl World {
         let before = version().await;
         self.put_login("second").await;
         self.has_password("second").await;
-        assert_eq!(version().await, before, "the status is not written while it stays");
+        assert_eq!(version().await, before, "an unchanged status must not be written");
     }
 
     async fn topics_follow_and_outlast_their_mirror(&self) {
@@ -202,10 +202,10 @@ impl World {
             .patch("orders", &PatchParams::apply("broker"), &Patch::Apply(topic))
             .await
             .unwrap();
-        let states = self.until("partitions are made", async || self.states().await).await;
+        let states = self.until("partitions are created", async || self.states().await).await;
         assert!(states.len() == 2 && states.iter().all(|state| state.ends_with(" mirror=old")), "{states:?}");
         self.api::<KafkaMirror>().delete("old", &DeleteParams::default()).await.unwrap();
-        self.until("the topic says what to do", async || {
+        self.until("the topic reports the missing mirror", async || {
             let ready = self
                 .api::<KafkaTopic>()
                 .get("orders")

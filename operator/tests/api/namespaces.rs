@@ -1,5 +1,5 @@
-//! Topics and users in the namespaces of applications, under an operator that has the chart's roles and no more. There is no broker
-//! but its Lease, and no garbage collector.
+//! Tests topics and users in application namespaces, with only the chart's RBAC roles. The broker is only a
+//! Lease, and no garbage collector runs.
 
 mod world;
 
@@ -58,7 +58,7 @@ async fn topics_and_users_of_other_namespaces() {
     names_of_users_are_not_taken_over(&world).await;
     a_namespace_that_is_no_longer_allowed_keeps_its_records(&world, &password).await;
 
-    // What is deleted while no operator runs is deleted.
+    // Deletions that happen while no operator runs are still propagated.
     world.make("Namespace", "preview", json!({ "metadata": { "labels": { "kafka": "demo" } } })).await;
     world.topic("preview/brief", json!({})).await;
     world.id("preview/brief").await;
@@ -85,7 +85,7 @@ async fn a_topic_follows_its_object_and_clients(world: &World) {
 
     world.patch(TOPIC, at, json!({ "spec": { "partitions": 3, "config": { "retention.ms": 5000 } } })).await;
     assert_eq!(world.told(TOPIC, at, "Ready").await["status"]["partitions"], 3);
-    // As a broker does for a client.
+    // Change the delegate, as a broker does on behalf of a client.
     let altered = json!({ "partitions": 4, "config": { "retention.ms": null, "segment.ms": "70000" } });
     world.patch(TOPIC, &place(&delegate), json!({ "spec": altered })).await;
     let topic = world.once(TOPIC, at, "grown", |topic| topic["status"]["partitions"] == 4).await;
@@ -94,7 +94,8 @@ async fn a_topic_follows_its_object_and_clients(world: &World) {
         json!({ "cluster": "kafka/demo", "partitions": 4, "config": { "segment.ms": "70000" } })
     );
 
-    // No change is refused, which would have `kubectl apply --force` delete the object.
+    // The API server accepts every change, because a rejection would make `kubectl apply --force` delete the
+    // object.
     world
         .patch(TOPIC, at, json!({ "spec": { "cluster": "other", "topicName": "else", "partitions": 1 } }))
         .await;
@@ -107,7 +108,7 @@ async fn a_topic_follows_its_object_and_clients(world: &World) {
     let request = json!({ "metadata": { "annotations": { names::ELECT_LEADERS: "unclean:0" } } });
     world.patch(TOPIC, at, request.clone()).await;
     let is_done = |topic: &Value| topic["status"]["carriedOut"][names::ELECT_LEADERS] == json!(["unclean:0"]);
-    let done = world.once(TOPIC, at, "the election is carried out", is_done).await;
+    let done = world.once(TOPIC, at, "the election is handled", is_done).await;
     assert!(done["metadata"]["annotations"][names::ELECT_LEADERS].is_null());
     world.patch(TOPIC, at, request.clone()).await;
     world.settle().await;
@@ -115,7 +116,7 @@ async fn a_topic_follows_its_object_and_clients(world: &World) {
 
     world.delete(TOPIC, &place(&delegate)).await;
     let is_new = |topic: &Value| topic["status"]["topicId"] != id && topic["status"]["partitions"] == 4;
-    world.once(TOPIC, at, "made anew, empty", is_new).await;
+    world.once(TOPIC, at, "re-created with a new topic id", is_new).await;
 }
 
 async fn the_first_keeps_the_name_of_a_topic(world: &World) {
@@ -148,7 +149,8 @@ async fn the_first_keeps_the_name_of_a_topic(world: &World) {
     assert_eq!(world.id("shop/legacy").await, legacy);
 }
 
-/// The Lease is not of a broker that keeps deleted topics, so the test puts one away as the operator would.
+/// The Lease does not advertise support for soft deletion, so the test writes a soft-deleted topic as the
+/// operator would.
 async fn a_deleted_topic_comes_back_to_its_own_object_alone(world: &World) {
     let id = "11111111-2222-3333-4444-555555555555";
     world.topic("shop/private", json!({})).await;
@@ -167,17 +169,18 @@ async fn a_deleted_topic_comes_back_to_its_own_object_alone(world: &World) {
     world.topic("billing/private", json!({ names::TOPIC_ID: id })).await;
     let is_told =
         |topic: &Value| message(topic, "Ready").is_some_and(|text| text.contains("can be restored"));
-    assert_ne!(world.once(TOPIC, "billing/private", "is another", is_told).await["status"]["topicId"], id);
+    assert_ne!(world.once(TOPIC, "billing/private", "is a different topic", is_told).await["status"]["topicId"], id);
     world.delete(TOPIC, "billing/private").await;
     world.topic("shop/private", json!({ names::TOPIC_ID: id })).await;
-    world.once(TOPIC, "shop/private", "is back", |topic| topic["status"]["topicId"] == id).await;
+    world.once(TOPIC, "shop/private", "is restored", |topic| topic["status"]["topicId"] == id).await;
 }
 
-/// A changed label has the operator read the Secret, which is deleted in that moment. Answers with the last password.
+/// Changes a label so that the operator reads the Secret, and deletes the Secret at that moment. Returns the
+/// last password.
 async fn a_secret_is_deleted_while_the_operator_reads_it(world: &World) -> String {
     let mut password = String::new();
     for attempt in 0..8 {
-        // An operator that has just had a round would read later.
+        // Wait, because the operator would delay the read right after a reconcile.
         tokio::time::sleep(Duration::from_millis(400)).await;
         world.patch("Secret", "shop/alice", json!({ "metadata": { "labels": { "touched": "yes" } } })).await;
         tokio::time::sleep(Duration::from_micros(attempt * 250)).await;
@@ -188,7 +191,7 @@ async fn a_secret_is_deleted_while_the_operator_reads_it(world: &World) -> Strin
     password
 }
 
-/// Answers with the password of `alice`.
+/// Returns the password of `alice`.
 async fn users_get_their_secrets_and_their_own_rights(world: &World) -> String {
     let rule =
         |kind: &str, name: &str| json!({ "resource": { "type": kind, "name": name }, "operations": ["All"] });
@@ -220,7 +223,7 @@ async fn users_get_their_secrets_and_their_own_rights(world: &World) -> String {
     world.lets_in("alice", &new, true).await;
     let new = a_secret_is_deleted_while_the_operator_reads_it(world).await;
 
-    // A Secret of that name in the cluster's namespace is not the user's to name.
+    // A user cannot refer to a Secret of the same name in the cluster's namespace.
     let brought = json!({ "type": "scram-sha-512", "password": { "valueFrom": { "secretKeyRef": { "name": "given", "key": "word" } } } });
     world.make("Secret", "kafka/given", json!({ "stringData": { "word": "the cluster's" } })).await;
     world.user("shop/nosy", json!({ "authentication": brought })).await;
@@ -248,16 +251,16 @@ async fn names_of_users_are_not_taken_over(world: &World) {
     );
     world.delete(USER, "shop/carol").await;
     world
-        .delegate_once(USER, "shop/carol", "a name alone", |user| user["spec"]["authentication"].is_null())
+        .delegate_once(USER, "shop/carol", "only reserves the name", |user| user["spec"]["authentication"].is_null())
         .await;
 
     world
         .patch("Secret", "kafka/demo-credentials", json!({ "stringData": { "dave": r#"{"user": "dave"}"# } }))
         .await;
-    // The operator has seen that once it has acted on a later change of a Secret there.
+    // Once the operator has reacted to a later Secret change in this namespace, it has seen that entry too.
     let source = place(&world.delegate(USER, "billing/brought").await);
     world.patch("Secret", &source, json!({ "stringData": { "password": "other" } })).await;
-    until("the password is put back", async || {
+    until("the password is restored", async || {
         world.secret(&source, "password").await.filter(|password| password == "open sesame")
     })
     .await;
@@ -279,7 +282,7 @@ async fn names_of_users_are_not_taken_over(world: &World) {
 async fn a_namespace_that_is_no_longer_allowed_keeps_its_records(world: &World, password: &str) {
     let (orders, private) = (world.id("shop/orders").await, world.delegate(TOPIC, "shop/private").await);
     world.label("shop", None).await;
-    // Before the operator has heard of the label, if it is slow.
+    // Delete immediately, so that the operator may see the deletion before the label change.
     world.delete(TOPIC, "shop/private").await;
     world.told(TOPIC, "shop/orders", "NamespaceNotAllowed").await;
     world.told(USER, "shop/alice", "NamespaceNotAllowed").await;
@@ -302,7 +305,7 @@ async fn deleted_definitions_delete_no_topic(world: &World, plane: &ControlPlane
     let topic = key("kafkatopics", world.delegate(TOPIC, "shop/orders").await);
     let user = key("kafkausers", world.delegate(USER, "shop/alice").await);
     for (key, part) in [(topic, id.as_str().unwrap()), (user, "scram-sha-512")] {
-        until("the delegates are copied", async || {
+        until("the delegates are backed up", async || {
             world.secret("kafka/demo-copies", &key).await.filter(|copy| copy.contains(part))
         })
         .await;
@@ -310,21 +313,21 @@ async fn deleted_definitions_delete_no_topic(world: &World, plane: &ControlPlane
     let definitions: Api<CustomResourceDefinition> = Api::all(world.client.clone());
     for name in rules::definitions().into_iter().filter_map(|definition| definition.metadata.name) {
         definitions.delete(&name, &DeleteParams::default()).await.unwrap();
-        until("the definition is gone", async || {
+        until("the CRD is deleted", async || {
             definitions.get_opt(&name).await.unwrap().is_none().then_some(())
         })
         .await;
     }
-    // As the garbage collector would.
+    // Simulate the garbage collector.
     world.delete("Secret", "shop/alice").await;
     plane.install().await;
-    world.delegate_once(TOPIC, "shop/orders", "back", |topic| topic["status"]["topicId"] == id).await;
+    world.delegate_once(TOPIC, "shop/orders", "restored", |topic| topic["status"]["topicId"] == id).await;
     world.user("billing/later", json!({})).await;
     world.told(USER, "billing/later", "Ready").await;
     assert_eq!(world.delegate(USER, "shop/alice").await["spec"]["authentication"], scram());
 
     world.topic("shop/orders", json!({})).await;
-    world.once(TOPIC, "shop/orders", "has its records", |topic| topic["status"]["topicId"] == id).await;
+    world.once(TOPIC, "shop/orders", "has its previous topic id", |topic| topic["status"]["topicId"] == id).await;
     world.user("shop/alice", json!({ "authentication": scram() })).await;
     world.told(USER, "shop/alice", "Ready").await;
     assert_eq!(world.secret("shop/alice", "password").await.unwrap(), password);

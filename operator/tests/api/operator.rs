@@ -1,4 +1,4 @@
-//! The operator's program, and what tests ask of the API server.
+//! Test helpers that run the operator and access the API server.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use milena_crds::{GROUP, VERSION};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// So long is waited for what should come, however slow the machine is: only a failure takes it.
+/// Timeout of every wait. It is generous for slow machines, because only a failing test reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Runs until it is dropped.
+/// An operator process, which is killed on drop.
 pub struct Operator {
     process: Child,
     _directory: TempDir,
@@ -25,7 +25,7 @@ impl Operator {
         Self::start_with(kubeconfig, identity, &[])
     }
 
-    /// With these environment variables.
+    /// Starts an operator with additional environment variables.
     pub fn start_with(kubeconfig: &str, identity: &str, variables: &[(&str, &str)]) -> Self {
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("kubeconfig");
@@ -49,10 +49,10 @@ impl Drop for Operator {
     }
 }
 
-/// The first answer that is one.
+/// Polls until the closure returns a value. Panics with `what` after the timeout.
 pub async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
-        // What takes long is asked for less often: the API server has better to do.
+        // Back off to limit the load on the API server.
         let mut pause = Duration::from_millis(50);
         loop {
             if let Some(found) = ask().await {
@@ -62,7 +62,7 @@ pub async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
             pause = (pause * 5 / 4).min(Duration::from_millis(500));
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, found).await.unwrap_or_else(|_| panic!("not in time: {what}"))
+    tokio::time::timeout(TEST_TIMEOUT, found).await.unwrap_or_else(|_| panic!("timed out waiting until: {what}"))
 }
 
 pub async fn apply(client: &Client, kind: &str, name: &str, spec: Value) {

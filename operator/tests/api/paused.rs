@@ -1,4 +1,5 @@
-//! A pause, and partitions that a person places. Brokers are their Leases here: nothing else of them decides an election.
+//! Tests pausing and manual partition reassignment. Brokers are only Leases, which is all that an election
+//! depends on.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -13,7 +14,7 @@ use crate::operator::{apply, until};
 
 const CLUSTER: &str = "still";
 
-/// A broker renews its Lease, which lasts longer than any test, or gives it back.
+/// Renews a broker's Lease for longer than any test runs, or releases it.
 async fn renew(client: &Client, broker: i32, is_held: bool) {
     let name = names::pod(CLUSTER, broker);
     let lease = json!({
@@ -32,7 +33,8 @@ async fn renew(client: &Client, broker: i32, is_held: bool) {
     leases.patch(&name, &PatchParams::apply("broker").force(), &Patch::Apply(lease)).await.unwrap();
 }
 
-/// The one partition, once it is so. The brokers that are `up` renew their Leases meanwhile.
+/// Waits until the only partition matches the predicate, and renews the Leases of the brokers in `up` in the
+/// meantime.
 async fn partition(
     client: &Client,
     up: &[i32],
@@ -67,7 +69,7 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
     )
     .await;
     let says = async |reason: &str| {
-        until(&format!("the condition Balanced says {reason}"), async || {
+        until(&format!("the Balanced condition has the reason {reason}"), async || {
             renew(client, 0, true).await;
             renew(client, 1, true).await;
             let (found, _) = crate::condition(&clusters.get(CLUSTER).await.unwrap(), "Balanced")?;
@@ -75,10 +77,10 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
         })
         .await;
     };
-    // These Leases name no version, as those of the first release.
+    // These Leases have no version, like the Leases of the first release.
     says("OlderBrokers").await;
     apply(client, "KafkaTopic", "calm", json!({ "cluster": CLUSTER, "replicas": 2 })).await;
-    let first = partition(client, &[0, 1], "the partition is made", |state| state.isr.len() == 2).await;
+    let first = partition(client, &[0, 1], "the partition is created", |state| state.isr.len() == 2).await;
     let (leader, follower) = (first.replicas[0], first.replicas[1]);
 
     clusters.patch(CLUSTER, &parameters, &annotation(names::PAUSED, Some("true"))).await.unwrap();
@@ -86,7 +88,7 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
     let order = format!("0={follower},{leader}");
     topics.patch("calm", &parameters, &annotation(names::REASSIGN, Some(&order))).await.unwrap();
     let waits_for = async |kind: &str| {
-        until(&format!("the move waits for the {kind}"), async || {
+        until(&format!("the reassignment waits for the {kind}"), async || {
             let conditions = topics.get("calm").await.unwrap().status?.conditions;
             conditions
                 .iter()
@@ -98,15 +100,15 @@ pub async fn elections_go_on_and_moves_wait(client: &Client) {
     waits_for("KafkaTopic").await;
     renew(client, leader, false).await;
     let elected =
-        partition(client, &[follower], "the other one leads", |state| state.leader == Some(follower)).await;
+        partition(client, &[follower], "the follower is elected", |state| state.leader == Some(follower)).await;
     assert_eq!(elected.replicas, first.replicas);
 
     topics.patch("calm", &parameters, &annotation(names::PAUSED, None)).await.unwrap();
     waits_for("KafkaCluster").await;
     clusters.patch(CLUSTER, &parameters, &annotation(names::PAUSED, None)).await.unwrap();
-    partition(client, &[follower], "the move is carried out", |state| state.replicas == [follower, leader])
+    partition(client, &[follower], "the reassignment is done", |state| state.replicas == [follower, leader])
         .await;
-    let annotations = until("its request is taken out", async || {
+    let annotations = until("the annotation is removed", async || {
         Some(topics.get("calm").await.unwrap().annotations().clone())
             .filter(|all| !all.contains_key(names::REASSIGN))
     })

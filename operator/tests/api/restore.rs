@@ -1,4 +1,5 @@
-//! Clusters that are restored, moved, and deleted by mistake. Each case has a namespace, and all run side by side.
+//! Tests clusters that are restored, moved, or deleted by mistake. The scenarios run concurrently, each in
+//! its own namespace.
 
 mod space;
 
@@ -34,7 +35,8 @@ async fn clusters_are_restored_and_made_anew() {
     let (early, late) =
         objects.split_at(objects.iter().position(|one| one["kind"] == "KafkaCluster").unwrap());
 
-    // While no operator runs: two KafkaClusters go, and a restore gets as far as it does before the custom resources.
+    // While no operator runs, delete two KafkaClusters, and restore everything that precedes the custom
+    // resources.
     drop(operator);
     give_owners_of_earlier_releases(&again).await;
     again.delete("KafkaCluster", "demo", DeleteParams::background()).await;
@@ -56,7 +58,8 @@ async fn clusters_are_restored_and_made_anew() {
     );
 }
 
-/// A backup as if from another Kubernetes cluster, and with more than its KafkaCluster asks for.
+/// Returns a backup that appears to come from another Kubernetes cluster, with objects that its KafkaCluster
+/// does not need.
 async fn take_backup(space: &Space) -> Vec<Value> {
     space.found("Pod", "demo-0").await;
     let mut objects = backup::take(&space.client, space.name).await;
@@ -84,7 +87,7 @@ async fn take_backup(space: &Space) -> Vec<Value> {
     objects
 }
 
-/// Earlier releases had the authority and the credentials go with the KafkaCluster, as everything else.
+/// Sets owners on the CA and credentials Secrets, as earlier releases did for every object.
 async fn give_owners_of_earlier_releases(space: &Space) {
     let owners = space.found("StatefulSet", "demo").await["metadata"]["ownerReferences"].take();
     for (kind, name) in LASTING {
@@ -107,8 +110,8 @@ async fn a_cluster_that_is_made_anew_is_the_same(space: &Space, before: &Identit
     space.apply("KafkaCluster", "demo", cluster(false)).await;
     assert_eq!(&space.identity().await, before);
     let partitions = space.found("KafkaPartitions", "demo-0").await;
-    assert_eq!(partitions["spec"]["held"], Value::Null, "they are no copy, and as new as the volumes");
-    // What outlived one KafkaCluster goes with the next, if that says so.
+    assert_eq!(partitions["spec"]["held"], Value::Null, "the partitions are not restored copies, so they must not be held");
+    // Objects that outlived one KafkaCluster are owned by the next if it sets `deleteWithCluster`.
     space.apply("KafkaCluster", "demo", cluster(true)).await;
     space.wait_until_owned(&[LASTING[0], LASTING[1], ("KafkaPartitions", "demo-0")]).await;
 }
@@ -142,7 +145,7 @@ async fn orphans_stay_and_are_adopted(space: &Space, before: &Identity) {
 }
 
 async fn velero_brings_a_cluster_back(space: &Space, rest: &[Value], before: &Identity) {
-    assert_eq!(space.secret_names().await.len(), 6, "the KafkaCluster is still to come, and nothing went");
+    assert_eq!(space.secret_names().await.len(), 6, "no Secret may be deleted before the KafkaCluster is restored");
     let (pod, service) = (space.uid("Pod", "demo-0").await, space.uid("Service", "demo-bootstrap").await);
     backup::restore(&space.client, space.name, rest, Tool::Velero).await;
     space.wait_until_owned(&PARTS).await;
@@ -151,11 +154,12 @@ async fn velero_brings_a_cluster_back(space: &Space, rest: &[Value], before: &Id
     assert_eq!(space.wait("Pod", "demo-0", |pod| owners(pod) == set).await["metadata"]["uid"], pod);
     assert_eq!(space.uid("Service", "demo-bootstrap").await, service);
     partitions_wait_for_brokers(space).await;
-    // What no broker needs goes, and leads to no pod of the first cluster; what a person made stays.
+    // Unneeded objects are pruned, so that none routes to a pod of the original cluster. A user's Service is
+    // kept.
     space.wait_until_gone("Service", "demo-broker-7").await;
     space.wait_until_gone("EndpointSlice", "demo-outside-0").await;
     assert_eq!(space.get("Service", "demo-by-hand").await.as_ref().map(owners), Some(Vec::new()));
-    // It is a cluster like any other: copies follow, and a deletion takes it away.
+    // The restored cluster behaves like any other: its backup is updated, and it can be deleted.
     space.apply("KafkaTopic", "later", json!({ "spec": { "cluster": "demo" } })).await;
     space.wait("Secret", "demo-copies", |copies| copies["data"]["kafkatopics.later"].is_string()).await;
     space.delete("KafkaCluster", "demo", DeleteParams::background()).await;
@@ -172,7 +176,7 @@ async fn partitions_wait_for_brokers(space: &Space) {
 
 async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &Identity) {
     let space = Space::empty(client, "from-git").await;
-    // The operator was installed under another name there. The custom resources come last.
+    // The operator had a different name in the original cluster. The custom resources are restored last.
     let mut objects = objects.to_vec();
     objects.sort_by_key(|one| one["apiVersion"] == "milena.dev/v1alpha1");
     let binding = objects.iter_mut().find(|one| one["metadata"]["name"] == "demo-operator-secrets").unwrap();
@@ -185,7 +189,7 @@ async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &
     space
         .wait("RoleBinding", "demo-broker", |binding| binding["subjects"][0]["namespace"] == space.name)
         .await;
-    // The operator can take away what the tool had set.
+    // The operator can remove fields that the restore tool set.
     let has_port =
         |service: &Value| service["spec"]["ports"].as_array().unwrap().iter().any(|one| one["port"] == 9094);
     space.wait("Service", "demo-bootstrap", has_port).await;
@@ -195,10 +199,11 @@ async fn git_brings_a_cluster_back(client: &Client, objects: &[Value], before: &
     space.wait("Service", "demo-bootstrap", |service| !has_port(service)).await;
 }
 
-/// Kubernetes deletes what names owners that are gone. The authority and the credentials name none.
+/// Kubernetes deletes objects whose owners do not exist. The CA and credentials Secrets survive because they
+/// have no owners.
 async fn owners_that_are_gone_cost_no_authority(client: &Client, objects: &[Value], before: &Identity) {
     let space = Space::empty(client, "stale").await;
-    // Owners in another namespace would keep the garbage collector from looking.
+    // Use unknown UIDs, because the garbage collector skips objects whose owners exist in another namespace.
     let mut objects = objects.to_vec();
     for one in
         objects.iter_mut().filter_map(|one| one.pointer_mut("/metadata/ownerReferences")?.as_array_mut())
@@ -221,13 +226,13 @@ async fn what_only_has_the_name_is_refused(client: &Client) {
     space.apply("KafkaCluster", "demo", cluster(false)).await;
     assert!(space.told("KafkaCluster", "demo", "NameTaken").await.contains("demo-bootstrap"));
     assert!(owners(&space.found("Service", "demo-bootstrap").await).is_empty());
-    // The authority has no owner, and is no user's for that.
+    // A KafkaUser must not adopt the CA Secret, even though it has no owner.
     let authority = space.found("Secret", "demo-ca").await;
     let spec = json!({ "cluster": "demo", "authentication": { "type": "scram-sha-512" } });
     space.apply("KafkaUser", "demo-ca", json!({ "spec": spec })).await;
     space.told("KafkaUser", "demo-ca", "SecretNotMade").await;
     assert_eq!(space.found("Secret", "demo-ca").await, authority);
-    // An id that is none is told of, and not taken.
+    // An invalid cluster id is replaced with the previous id.
     let id = annotation(&space.found("KafkaCluster", "demo").await, names::CLUSTER_ID).clone();
     space
         .patch(

@@ -1,4 +1,4 @@
-//! An installation whose images are new and whose roles are of the first release.
+//! Tests the current operator with the RBAC roles of the first release.
 
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::operator::{Operator, apply, until};
 
-/// What the operator of the first release may do.
+/// Returns the RBAC rules of the first release.
 fn rules() -> Value {
     let rule = |group: &str, resources: &[&str], verbs: &str| {
         let verbs: Vec<&str> = verbs.split(' ').collect();
@@ -34,7 +34,7 @@ fn rules() -> Value {
     ])
 }
 
-/// Starts an operator as a ServiceAccount with those rights.
+/// Starts an operator whose ServiceAccount has those rules.
 pub async fn start(plane: &ControlPlane) -> Operator {
     let create = PostParams::default();
     let accounts: Api<ServiceAccount> = Api::default_namespaced(plane.client.clone());
@@ -59,7 +59,7 @@ pub async fn start(plane: &ControlPlane) -> Operator {
     Operator::start(&kubeconfig.to_string(), "old")
 }
 
-/// Clusters are made as before; one that asks for listeners is told what is missing.
+/// Clusters are still created. A cluster with listeners reports the missing permission.
 pub async fn an_operator_with_the_roles_of_before_goes_on(plane: &ControlPlane) {
     apply(&plane.client, "KafkaCluster", "plain", json!({ "storage": { "size": "1Gi" } })).await;
     let listeners = json!([{ "name": "pods", "port": 9093, "tls": true }]);
@@ -75,18 +75,18 @@ pub async fn an_operator_with_the_roles_of_before_goes_on(plane: &ControlPlane) 
         let status = clusters.get(name).await.unwrap().status?;
         status.conditions.into_iter().find(|one| one.type_ == "Ready").map(|one| (one.reason, one.message))
     };
-    until("a cluster is made as before", async || {
+    until("the cluster without listeners is created", async || {
         reason("plain").await.filter(|(reason, _)| reason == "Scaling")
     })
     .await;
-    let (_, message) = until("the other says what is missing", async || {
+    let (_, message) = until("the cluster with listeners reports the missing permission", async || {
         reason("wishes").await.filter(|(reason, _)| reason == "NoRightToSecrets")
     })
     .await;
     assert!(message.contains("reinstall its RBAC roles"), "{message}");
     let roles: Api<Role> = Api::default_namespaced(plane.client.clone());
     let role = roles.get("wishes-broker").await.unwrap();
-    assert!(role.rules.unwrap().len() > 5, "brokers have the rights that the operator can give");
+    assert!(role.rules.unwrap().len() > 5, "brokers get the permissions that the operator can grant");
     let sets: Api<k8s_openapi::api::apps::v1::StatefulSet> = Api::default_namespaced(plane.client.clone());
     let sets: Vec<String> =
         sets.list(&ListParams::default()).await.unwrap().iter().map(|set| set.name_any()).collect();

@@ -1,4 +1,4 @@
-//! Two installations of the operator over one namespace.
+//! Tests two operator installations that watch the same namespace.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -11,13 +11,13 @@ use serde_json::json;
 
 use crate::operator::{Operator, until};
 
-/// The Lease by which a namespace is claimed.
+/// Name of the Lease that claims a namespace.
 const CLAIM: &str = "milena.operator";
 
 struct World(ControlPlane);
 
 impl World {
-    /// An operator whose Lease and whose brokers' image are called `name`.
+    /// Starts an operator that uses `name` as both its Lease name and its broker image.
     fn install(&self, name: &str, namespaces: &str) -> Operator {
         let variables = [
             ("MILENA_LEASE_NAME", name),
@@ -27,7 +27,7 @@ impl World {
         Operator::start_with(&self.0.kubeconfig(), name, &variables)
     }
 
-    /// A namespace with the KafkaCluster `demo`.
+    /// Creates a namespace with the KafkaCluster `demo`.
     async fn make_cluster(&self, namespace: &str) {
         let (client, create) = (self.0.client.clone(), PostParams::default());
         let made = serde_json::from_value(json!({ "metadata": { "name": namespace } })).unwrap();
@@ -36,7 +36,7 @@ impl World {
         Api::namespaced(client, namespace).create(&create, &KafkaCluster::new("demo", spec)).await.unwrap();
     }
 
-    /// Waits until brokers are to run that image; answers how often their StatefulSet was changed.
+    /// Waits until the StatefulSet has this image, and returns its generation.
     async fn await_image(&self, namespace: &str, image: &str) -> i64 {
         let api: Api<StatefulSet> = Api::namespaced(self.0.client.clone(), namespace);
         until(&format!("brokers in {namespace} run {image}"), async || {
@@ -59,7 +59,7 @@ impl World {
     async fn await_event(&self, namespace: &str, says: &str) {
         let api: Api<Event> = Api::namespaced(self.0.client.clone(), namespace);
         let told = ListParams::default().fields("reason=OtherOperator,involvedObject.name=demo,type=Warning");
-        until(&format!("an Event says {says}"), async || {
+        until(&format!("an Event contains {says}"), async || {
             let mut messages = api.list(&told).await.unwrap().into_iter().filter_map(|event| event.message);
             messages.find(|message| message.contains(says))
         })
@@ -79,10 +79,10 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
     let _second = world.install("second", "");
     world.await_event("both", "default/second is on standby: another operator (default/first)").await;
     world.await_image("other", "second").await;
-    assert_eq!(world.await_image("both", "first").await, 1, "the second has changed it");
+    assert_eq!(world.await_image("both", "first").await, 1, "the second operator must not change the StatefulSet");
 
     drop(first);
-    // So that the test need not wait for as long as a restart may take.
+    // Shorten the Lease, which is otherwise long enough to outlast a restart.
     let shorter = Patch::Merge(json!({ "spec": { "leaseDurationSeconds": 1 } }));
     let leases: Api<Lease> = Api::namespaced(world.0.client.clone(), "both");
     leases.patch(CLAIM, &PatchParams::default(), &shorter).await.unwrap();
@@ -92,7 +92,7 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
     clusters.patch("demo", &PatchParams::default(), &image).await.unwrap();
     world.await_image("both", "asked-for").await;
 
-    // One of version 0.1.0 comes, which stands back for nobody.
+    // Simulate an operator of version 0.1.0, which never yields.
     let stands_back = async {
         world.await_event("other", "(version 0.1.0)").await;
         world.await_claim("other", None).await;
@@ -103,7 +103,7 @@ async fn the_second_operator_stands_back_until_the_first_is_gone() {
     }
 }
 
-/// What an operator of version 0.1.0 does to a status, whenever it differs.
+/// Removes unknown conditions from the status, as an operator of version 0.1.0 does.
 async fn keep_own_conditions(client: Client, namespace: &str) {
     let api: Api<KafkaCluster> = Api::namespaced(client, namespace);
     loop {

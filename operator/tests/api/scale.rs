@@ -1,4 +1,5 @@
-//! More Nodes than fit into one page of a list, and more partitions than fit into one KafkaPartitions object.
+//! Tests more Nodes than fit into one list page, and more partitions than fit into one KafkaPartitions
+//! object.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;

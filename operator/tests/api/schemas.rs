@@ -1,4 +1,4 @@
-//! KafkaSchemas that do not get as far as a registry. No broker runs here: tests/cluster registers them.
+//! Tests KafkaSchemas that cannot be registered. No broker runs here; `tests/cluster` tests registration.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Namespace;
@@ -25,7 +25,7 @@ pub async fn each_says_what_stands_in_its_way(client: &Client) {
     apply(client, "KafkaCluster", "typed", cluster).await;
     says(client, "default", "orders", WAITING).await;
     let clusters: Api<KafkaCluster> = Api::default_namespaced(client.clone());
-    let url = until("clients are told the registry", async || {
+    let url = until("the status has the registry URL", async || {
         clusters.get("typed").await.unwrap().status?.schema_registry_url
     });
     assert_eq!(url.await, "http://typed-bootstrap.default.svc:8081");
@@ -77,10 +77,10 @@ async fn put(client: &Client, namespace: &str, kind: &str, name: &str, spec: &Va
     api.patch(name, &PatchParams::apply("test"), &Patch::Apply(body)).await.unwrap();
 }
 
-/// The message of the condition Ready, once it has that reason.
+/// Waits until the `Ready` condition is false with `reason`, and returns its message.
 async fn says(client: &Client, namespace: &str, name: &str, reason: &str) -> String {
     let api: Api<KafkaSchema> = Api::namespaced(client.clone(), namespace);
-    until(&format!("{name} says {reason}"), async || {
+    until(&format!("{name} has the reason {reason}"), async || {
         let ready = api.get(name).await.unwrap().status?.conditions.pop()?;
         (ready.reason == reason && ready.status == "False").then_some(ready.message)
     })

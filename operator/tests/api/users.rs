@@ -1,4 +1,4 @@
-//! KafkaUsers: their Secrets, and what brokers check passwords against.
+//! Tests the Secrets of KafkaUsers and the credentials that brokers verify passwords against.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -18,9 +18,10 @@ struct World {
 }
 
 impl World {
-    /// The user's Secret, once the object says for that `reason` whether the user can log in.
+    /// Waits until the `Ready` condition has `reason` for the current generation. Returns the user and the
+    /// message.
     async fn told(&self, name: &str, reason: &str) -> (KafkaUser, String) {
-        until(&format!("{name} is told {reason}"), async || {
+        until(&format!("{name} has the reason {reason}"), async || {
             let user = self.users.get(name).await.unwrap();
             let condition = user.status.as_ref()?.conditions.first()?.clone();
             let is_seen = condition.observed_generation == user.metadata.generation;
@@ -34,10 +35,10 @@ impl World {
         Some(serde_json::from_str(&text(&all, &entry_key(user).unwrap())?).unwrap())
     }
 
-    /// Waits until brokers would let the user in with that password.
+    /// Waits until the credentials Secret accepts this password for the user.
     async fn lets_in(&self, user: &str, password: &str) {
         let decoys = Decoys::new(b"test");
-        until(&format!("{user} may log in"), async || {
+        until(&format!("{user} can authenticate"), async || {
             let entry = self.entry(user).await;
             is_password(entry.as_ref(), user, password, &decoys).then_some(())
         })
@@ -70,12 +71,12 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     );
     assert_eq!(secret.owner_references()[0].uid, alice.metadata.uid.unwrap());
     world.lets_in("alice", &password).await;
-    // A password that is changed in the Secret is the password.
+    // Editing the Secret changes the password.
     let changed = json!({ "stringData": { "password": "another" } });
     world.secrets.patch("alice", &PatchParams::default(), &Patch::Merge(changed)).await.unwrap();
     world.lets_in("alice", "another").await;
 
-    // A password that is there already: told what is missing, then taken.
+    // A user-provided password is reported as missing, and applied once its Secret exists.
     let key = json!({ "secretKeyRef": { "name": "given", "key": "word" } });
     let given = json!({ "type": "scram-sha-256", "password": { "valueFrom": key } });
     apply(
@@ -90,7 +91,7 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     world.put("given", json!({ "word": "open sesame\n" })).await;
     world.lets_in("Bob B.", "open sesame").await;
 
-    // A certificate, signed by the authority whose certificate is beside it.
+    // A user's certificate is signed by the CA whose certificate is in the same Secret.
     apply(client, "KafkaUser", "carol", json!({ "cluster": "demo", "authentication": { "type": "tls" } }))
         .await;
     let (carol, _) = world.told("carol", "Ready").await;
@@ -102,7 +103,8 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let shown = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
     assert!(authority.has_signed(&shown[0]) && shown[0].subject == "CN=carol");
 
-    // What kafka-acls.sh makes for a ServiceAccount needs nothing; nor does a Secret of another program get lost.
+    // A ServiceAccount user, as kafka-acls.sh creates it, gets no Secret. A foreign Secret is not
+    // overwritten.
     let account = json!({ "cluster": "demo", "userName": "system:serviceaccount:shop:orders" });
     apply(client, "KafkaUser", "orders", account).await;
     world.told("orders", "Ready").await;
@@ -114,10 +116,10 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     apply(client, "KafkaUser", "lost", json!({ "cluster": "nowhere", "authentication": scram })).await;
     world.told("lost", "ClusterNotFound").await;
 
-    // What a broker wrote for Kafka's tools stays; what goes with a KafkaUser goes.
+    // An entry that a broker wrote for Kafka's tools is kept. A deleted KafkaUser's entry is removed.
     let tools = json!({ "stringData": { "dave": r#"{"user": "dave"}"# } });
     world.secrets.patch("demo-credentials", &PatchParams::default(), &Patch::Merge(tools)).await.unwrap();
     world.users.delete("alice", &DeleteParams::default()).await.unwrap();
-    until("alice can no longer log in", async || world.entry("alice").await.is_none().then_some(())).await;
+    until("alice can no longer authenticate", async || world.entry("alice").await.is_none().then_some(())).await;
     assert!(world.entry("dave").await.is_some() && world.entry("Bob B.").await.is_some());
 }

@@ -1,4 +1,5 @@
-//! Brokers learn the zones of clients from what the operator reads of nodes.
+//! Tests the address ranges that the operator reads from Nodes, from which brokers derive the zones of
+//! clients.
 
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{DeleteParams, PostParams};
@@ -8,12 +9,12 @@ use serde_json::json;
 
 use crate::operator::{apply, until};
 
-/// Nodes come and go, and the KafkaCluster does without them.
+/// Adds and removes Nodes, then disables `spec.zones.fromNodes`.
 pub async fn brokers_are_told_the_ranges_of_nodes(client: &Client) {
     let nodes: Api<Node> = Api::all(client.clone());
     let objects: Api<KafkaPartitions> = Api::default_namespaced(client.clone());
     let are_told = async |ranges: Option<&str>| {
-        until(&format!("brokers are told {ranges:?}"), async || {
+        until(&format!("the published ranges are {ranges:?}"), async || {
             let members = objects.get_opt("zoned-members").await.unwrap()?;
             (members.annotations().get(names::NODE_RANGES).map(String::as_str) == ranges).then_some(())
         })

@@ -1,4 +1,4 @@
-//! What the tests of namespaces ask of the API server.
+//! API server helpers for the namespace tests.
 
 use std::path::Path;
 use std::process::Command;
@@ -23,7 +23,7 @@ use crate::operator::{text, until};
 pub const TOPIC: &str = "KafkaTopic";
 pub const USER: &str = "KafkaUser";
 
-/// Objects are named as `NAMESPACE/NAME`.
+/// A client that addresses objects as `NAMESPACE/NAME`.
 #[derive(Clone)]
 pub struct World {
     pub client: Client,
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// Makes an object of `body`, which is all of it but its kind and name.
+    /// Creates an object. `body` has everything except its API version, kind and name.
     pub async fn make(&self, kind: &str, at: &str, mut body: Value) {
         let (api, name) = self.api(kind, at);
         let path = api.resource_url();
@@ -69,23 +69,23 @@ impl World {
         api.delete(name, &DeleteParams::default()).await.unwrap();
     }
 
-    /// The object; null where there is none.
+    /// Returns the object, or null if it does not exist.
     pub async fn get(&self, kind: &str, at: &str) -> Value {
         let (api, name) = self.api(kind, at);
         json!(api.get_opt(name).await.unwrap())
     }
 
-    /// The object, once it is so.
+    /// Waits until the object matches the predicate, and returns it.
     pub async fn once(&self, kind: &str, at: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
         until(&format!("{kind} {at}: {what}"), async || Some(self.get(kind, at).await).filter(&is_so)).await
     }
 
-    /// The object, once a condition has that reason for the spec as it is.
+    /// Waits until a condition has `reason` for the current generation, and returns the object.
     pub async fn told(&self, kind: &str, at: &str, reason: &str) -> Value {
         self.once(kind, at, reason, |object| message(object, reason).is_some()).await
     }
 
-    /// The delegate of an object; null where it has none.
+    /// Returns the delegate of an original, or null if it has none.
     pub async fn delegate(&self, kind: &str, of: &str) -> Value {
         let all = self.api(kind, "kafka/").0.list(&ListParams::default()).await.unwrap();
         let mut all = all.iter().map(|one| json!(one));
@@ -110,7 +110,7 @@ impl World {
         self.make(TOPIC, at, json!({ "metadata": { "annotations": annotations }, "spec": spec })).await;
     }
 
-    /// The id of a topic, once it is ready.
+    /// Waits until a topic is ready, and returns its id.
     pub async fn id(&self, at: &str) -> Value {
         self.told(TOPIC, at, "Ready").await["status"]["topicId"].clone()
     }
@@ -125,9 +125,9 @@ impl World {
         text(&secret?, key)
     }
 
-    /// Waits until brokers would, or would not, let a user in with that password.
+    /// Waits until the credentials Secret accepts the password if `wanted` is true, or rejects it otherwise.
     pub async fn lets_in(&self, user: &str, password: &str, wanted: bool) {
-        until(&format!("{user} may log in: {wanted}"), async || {
+        until(&format!("{user} can authenticate: {wanted}"), async || {
             let entry = self.secret("kafka/demo-credentials", &entry_key(user).unwrap()).await;
             let entry: Option<UserCredentials> = entry.map(|entry| serde_json::from_str(&entry).unwrap());
             (is_password(entry.as_ref(), user, password, &Decoys::new(b"test")) == wanted).then_some(())
@@ -139,7 +139,7 @@ impl World {
         self.patch("Namespace", namespace, json!({ "metadata": { "labels": { "kafka": value } } })).await;
     }
 
-    /// Deletes a namespace that is empty, as Kubernetes' controller would.
+    /// Deletes an empty namespace, as Kubernetes' namespace controller would.
     pub async fn delete_namespace(&self, name: &str) {
         self.delete("Namespace", name).await;
         let mut namespace = self.get("Namespace", name).await;
@@ -151,7 +151,7 @@ impl World {
         self.once("Namespace", name, "gone", Value::is_null).await;
     }
 
-    /// Waits until the operator has acted on all that was written of topics so far.
+    /// Waits until the operator has processed all topic changes so far.
     pub async fn settle(&self) {
         self.topic("shop/marker", json!({})).await;
         self.id("shop/marker").await;
@@ -159,7 +159,7 @@ impl World {
         self.delegate_once(TOPIC, "shop/marker", "gone", Value::is_null).await;
     }
 
-    /// Installs the accounts and roles of the chart's templates.
+    /// Installs the ServiceAccounts and RBAC roles from these chart templates.
     pub async fn install_roles(&self, helm: &Path, templates: &[&str]) {
         let mut command = Command::new(helm);
         command.args(["template", "milena", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/milena")]);
@@ -194,7 +194,7 @@ impl World {
     }
 }
 
-/// What the condition of that reason says of the spec as it is.
+/// Returns the message of the condition that has `reason` for the current generation.
 pub fn message<'a>(object: &'a Value, reason: &str) -> Option<&'a str> {
     let is_it = |one: &&Value| {
         one["reason"] == reason && one["observedGeneration"] == object["metadata"]["generation"]

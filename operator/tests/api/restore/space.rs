@@ -1,4 +1,4 @@
-//! A namespace with the cluster `demo`, and what its clients know it by.
+//! A test namespace with the cluster `demo`, and the identity that the cluster presents to clients.
 
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
@@ -16,7 +16,7 @@ use crate::operator::{text, until};
 /// The partition of the topic `sample`.
 pub const PARTITION: &str = "11111111-2222-3333-4444-555555555555/0";
 
-/// What goes with the KafkaCluster in any case.
+/// The objects that are always deleted with the KafkaCluster.
 pub const PARTS: [(&str, &str); 14] = [
     ("ServiceAccount", "demo-broker"),
     ("Role", "demo-broker"),
@@ -34,16 +34,16 @@ pub const PARTS: [(&str, &str); 14] = [
     ("KafkaPartitions", "demo-members"),
 ];
 
-/// What clients know a cluster by, and log in with.
+/// The values by which clients recognize a cluster and authenticate to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub id: String,
     pub authority: String,
-    /// Of the KafkaUser alice.
+    /// The password of the KafkaUser `alice`.
     pub password: String,
-    /// Of the KafkaUser carol.
+    /// The certificate of the KafkaUser `carol`.
     pub certificate: String,
-    /// What a broker wrote for Kafka's tools.
+    /// The credentials entry that a broker wrote on behalf of Kafka's tools.
     pub dave: Option<String>,
 }
 
@@ -69,7 +69,8 @@ impl Space {
         Self { client: client.clone(), name }
     }
 
-    /// One with a cluster, two users, and what a broker would have left there: no kubelet runs one.
+    /// Creates a namespace with a cluster, two users, and the objects that a broker would create, because no
+    /// pods run.
     pub async fn with_cluster(
         client: &Client,
         name: &'static str,
@@ -131,7 +132,7 @@ impl Space {
         self.found(kind, name).await["metadata"]["uid"].take()
     }
 
-    /// An object, once it is so.
+    /// Waits until an object matches the predicate, and returns it.
     #[track_caller]
     pub fn wait(
         &self,
@@ -139,7 +140,7 @@ impl Space {
         name: &str,
         is_so: impl Fn(&Value) -> bool,
     ) -> impl Future<Output = Value> {
-        let what = format!("{kind} {}/{name} is as {} says", self.name, std::panic::Location::caller());
+        let what = format!("{kind} {}/{name} matches the predicate at {}", self.name, std::panic::Location::caller());
         async move { until(&what, async || self.get(kind, name).await.filter(&is_so)).await }
     }
 
@@ -148,7 +149,7 @@ impl Space {
         until(&what, async || self.get(kind, name).await.is_none().then_some(())).await;
     }
 
-    /// Waits until the objects belong to the KafkaCluster and the copies of now, and to nothing else.
+    /// Waits until the objects are owned by exactly the current KafkaCluster and backup Secret.
     pub async fn wait_until_owned(&self, parts: &[(&str, &str)]) {
         let both = [self.uid("KafkaCluster", "demo").await, self.uid("Secret", "demo-copies").await];
         for (kind, name) in parts {
@@ -157,7 +158,7 @@ impl Space {
         }
     }
 
-    /// The message of a condition, once it has that reason.
+    /// Waits until a condition has `reason`, and returns its message.
     pub async fn told(&self, kind: &str, name: &str, reason: &str) -> String {
         let find = |object: &Value| {
             let found =
@@ -167,7 +168,7 @@ impl Space {
         find(&self.wait(kind, name, |object| find(object).is_some()).await).unwrap()
     }
 
-    /// What clients need, once brokers would serve them with it.
+    /// Waits until the brokers' config accepts the clients' credentials, and returns the cluster's identity.
     pub async fn identity(&self) -> Identity {
         let copies = self.uid("Secret", "demo-copies").await;
         for name in ["alice", "carol"] {
@@ -177,7 +178,7 @@ impl Space {
         }
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), self.name);
         let read = async |name: &str, key: &str| text(&secrets.get_opt(name).await.unwrap()?, key);
-        until(&format!("clients can log in to {}", self.name), async || {
+        until(&format!("clients can authenticate in {}", self.name), async || {
             let authority =
                 Authority::read(&read("demo-ca", "ca.crt").await?, &read("demo-ca", "ca.key").await?);
             let (authority, password) = (authority.unwrap(), read("alice", "password").await?);
@@ -209,7 +210,7 @@ impl Space {
     }
 }
 
-/// The uids of an object's owners.
+/// Returns the UIDs of an object's owners.
 pub fn owners(object: &Value) -> Vec<Value> {
     let all = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     all.map(|owner| owner["uid"].clone()).collect()
